@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -94,23 +95,25 @@ func TestPruneDeletesOnlySelectedNamesThatWereNotUsedSinceTheListing(t *testing.
 // With an age that counted from 1970, prune --older-than would delete a name that was in use a moment ago.
 func TestListedAgeIsUnknownOrCountsFromTheDeparture(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t)
-	p.visit(1, "n", "undated")
-	p.cluster.at = p.clock.start.Add(-time.Hour).UnixMilli()
-	p.visit(2, "n", "dated")
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveOne(t, on(network))
+		p.visit(1, "n", "undated")
+		p.cluster.at = time.Now().Add(-time.Hour).UnixMilli()
+		p.visit(2, "n", "dated")
 
-	var unused api.UnusedPage
-	var leftovers api.LeftoversPage
-	p.get(t, api.PathUnused, &unused)
-	p.get(t, api.PathLeftovers, &leftovers)
-	for _, dated := range []*int64{unused.Names[0].AgeMS, leftovers.Leftovers[0].AgeMS} {
-		if dated == nil || *dated/time.Second.Milliseconds() != 3600 {
-			t.Errorf("got %+v and %+v, want the age of an hour", unused, leftovers)
+		var unused api.UnusedPage
+		var leftovers api.LeftoversPage
+		p.get(t, api.PathUnused, &unused)
+		p.get(t, api.PathLeftovers, &leftovers)
+		for _, dated := range []*int64{unused.Names[0].AgeMS, leftovers.Leftovers[0].AgeMS} {
+			if dated == nil || *dated/time.Second.Milliseconds() != 3600 {
+				t.Errorf("got %+v and %+v, want the age of an hour", unused, leftovers)
+			}
 		}
-	}
-	if unused.Names[1].AgeMS != nil || leftovers.Leftovers[1].AgeMS != nil {
-		t.Errorf("got %+v and %+v, want no age without a time", unused, leftovers)
-	}
+		if unused.Names[1].AgeMS != nil || leftovers.Leftovers[1].AgeMS != nil {
+			t.Errorf("got %+v and %+v, want no age without a time", unused, leftovers)
+		}
+	})
 }
 
 func TestCleanupIsForAdmins(t *testing.T) {

@@ -21,7 +21,6 @@ const (
 // Each other peer therefore reports success once.
 type deletions struct {
 	node changeSource
-	now  func() time.Time
 
 	mu     sync.Mutex
 	seen   uint64                      // seen is the last log index that was read from the feed.
@@ -43,7 +42,7 @@ func (d *deletions) take(name registry.Name) bool {
 	defer d.mu.Unlock()
 	at, found := d.byName[name]
 	delete(d.byName, name)
-	return found && d.now().Sub(at) < deletionTTL
+	return found && time.Since(at) < deletionTTL
 }
 
 // catchUp processes new events and returns the last index that it read. It can miss deletions after a snapshot restore
@@ -64,7 +63,7 @@ func (d *deletions) catchUp() uint64 {
 			delete(d.byName, name)
 			continue
 		}
-		now := d.now()
+		now := time.Now()
 		if len(d.byName) >= maxRemembered {
 			maps.DeleteFunc(d.byName, func(_ registry.Name, at time.Time) bool { return now.Sub(at) >= deletionTTL })
 		}

@@ -35,47 +35,47 @@ func TestChannelDeleteSucceedsOncePerPeer(t *testing.T) {
 
 func TestChannelDeletedElsewhereIsForgotten(t *testing.T) {
 	t.Parallel()
-	const request = "POST /channel/delete?topic=t&channel=c"
-	c := newFakeCluster(t, "a", "b")
-	a, b := c.peers[0], serve(t, c.peers[1])
-	notFound := func(what string) {
-		t.Helper()
-		if got := b.do(request); got.status != 404 {
-			t.Errorf("%s: %d %s", what, got.status, got.body)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const request = "POST /channel/delete?topic=t&channel=c"
+		c := newFakeCluster(t, "a", "b")
+		a, b := c.peers[0], serve(t, c.peers[1], on(network))
+		notFound := func(what string) {
+			t.Helper()
+			if got := b.do(request); got.status != 404 {
+				t.Errorf("%s: %d %s", what, got.status, got.body)
+			}
 		}
-	}
-	deleteOn := func(n *fakeNode) {
-		t.Helper()
+		deleteOn := func(n *fakeNode) {
+			t.Helper()
+			c.propose(a.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+			if results, _ := c.propose(n.id,
+				registry.DeleteChannel{Topic: "t", Channel: "c"}); results[0] != registry.ResultChanged {
+				t.Fatalf("delete: %v", results)
+			}
+		}
+		notFound("never deleted")
+
+		deleteOn(a)
+		wantDone(t, b, request)
+		notFound("a second time")
+
+		deleteOn(a)
+		time.Sleep(time.Minute - transit)
+		wantDone(t, b, request)
+
+		deleteOn(a)
+		time.Sleep(time.Minute)
+		notFound("after a minute")
+
+		deleteOn(a)
+		deleteOn(b.fakeNode)
+		notFound("deleted here last")
+
+		deleteOn(a)
 		c.propose(a.id, registry.CreateChannel{Topic: "t", Channel: "c"})
-		if results, _ := c.propose(n.id,
-			registry.DeleteChannel{Topic: "t", Channel: "c"}); results[0] != registry.ResultChanged {
-			t.Fatalf("delete: %v", results)
-		}
-	}
-	notFound("never deleted")
-
-	deleteOn(a)
-	wantDone(t, b, request)
-	notFound("a second time")
-
-	deleteOn(a)
-	b.do("POST /channel/delete?topic=x&channel=y") // This makes b read the feed now.
-	b.clock.advance(59 * time.Second)
-	wantDone(t, b, request)
-
-	deleteOn(a)
-	b.do("POST /channel/delete?topic=x&channel=y")
-	b.clock.advance(60 * time.Second)
-	notFound("after a minute")
-
-	deleteOn(a)
-	deleteOn(b.fakeNode)
-	notFound("deleted here last")
-
-	deleteOn(a)
-	c.propose(a.id, registry.CreateChannel{Topic: "t", Channel: "c"})
-	wantDone(t, b, request) // This request actually deletes the channel.
-	notFound("deleted here, after another's delete")
+		wantDone(t, b, request) // This request actually deletes the channel.
+		notFound("deleted here, after another's delete")
+	})
 }
 
 func TestRepeatedChannelDeleteWaitsForLocalApply(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -163,22 +164,28 @@ func TestCheckFindsProducersThatAnnounceLoopback(t *testing.T) {
 
 func TestCheckIsCachedExceptForAdmins(t *testing.T) {
 	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	p := serve(t, n, func(c *httpapi.Config) { c.AdminCIDR, c.Tokens.Admin = nil, fixedTokens(goodToken) })
-	n.status = healthy(p.addr)
-	first := checkOf(t, p)
-	n.status.Sentence = "Degraded."
-	if again := checkOf(t, p); again.Sentence != first.Sentence {
-		t.Errorf("made anew at once: %s", again.Sentence)
-	}
-	p.clock.advance(2 * time.Second)
-	if later := checkOf(t, p); later.Sentence != "Degraded." {
-		t.Errorf("not made anew: %s", later.Sentence)
-	}
-	n.status.Sentence = "Repaired."
-	if a := p.do("GET /v1/check", "Authorization: Bearer "+goodToken); !contains(a.body, "Repaired.") {
-		t.Errorf("an admin got the cached findings: %s", a.body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := newFakeCluster(t, "a").peers[0]
+		p := serve(t, n, on(network), func(c *httpapi.Config) {
+			c.AdminCIDR, c.Tokens.Admin = nil, fixedTokens(goodToken)
+		})
+		n.status = healthy(p.addr)
+		expiry := time.Now().Add(time.Second)
+		first := checkOf(t, p)
+		n.status.Sentence = "Degraded."
+		time.Sleep(time.Until(expiry) - transit)
+		if again := checkOf(t, p); again.Sentence != first.Sentence {
+			t.Errorf("made anew within a second: %s", again.Sentence)
+		}
+		time.Sleep(2 * transit)
+		if later := checkOf(t, p); later.Sentence != "Degraded." {
+			t.Errorf("not made anew: %s", later.Sentence)
+		}
+		n.status.Sentence = "Repaired."
+		if a := p.do("GET /v1/check", "Authorization: Bearer "+goodToken); !contains(a.body, "Repaired.") {
+			t.Errorf("an admin got the cached findings: %s", a.body)
+		}
+	})
 }
 
 func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
@@ -243,25 +250,30 @@ func (n *countedStatus) Status(ctx context.Context) (api.Status, error) {
 
 func TestStatusIsCachedExceptForAdmins(t *testing.T) {
 	t.Parallel()
-	n := &countedStatus{fakeNode: newFakeCluster(t, "a").peers[0]}
-	use := func(c *httpapi.Config) { c.Cluster, c.Tokens.Admin = n, fixedTokens(goodToken) }
-	far := serve(t, n.fakeNode, use, func(c *httpapi.Config) { c.AdminCIDR = nil })
-	for range 10 {
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := &countedStatus{fakeNode: newFakeCluster(t, "a").peers[0]}
+		use := func(c *httpapi.Config) { c.Cluster, c.Tokens.Admin = n, fixedTokens(goodToken) }
+		far := serve(t, n.fakeNode, on(network), use, func(c *httpapi.Config) { c.AdminCIDR = nil })
+		expiry := time.Now().Add(time.Second)
+		for range 10 {
+			far.do("GET /v1/status")
+			far.do("GET /v1/check")
+		}
+		time.Sleep(time.Until(expiry) - transit)
 		far.do("GET /v1/status")
-		far.do("GET /v1/check")
-	}
-	if asked := n.asked.Load(); asked != 1 {
-		t.Errorf("asked %d times", asked)
-	}
-	far.clock.advance(2 * time.Second)
-	far.do("GET /v1/status")
-	if asked := n.asked.Load(); asked != 2 {
-		t.Errorf("asked %d times, 2 s later", asked)
-	}
-	for range 3 {
-		far.do("GET /v1/status", "Authorization: Bearer "+goodToken)
-	}
-	if asked := n.asked.Load(); asked != 5 {
-		t.Errorf("asked %d times, for an operator too", asked)
-	}
+		if asked := n.asked.Load(); asked != 1 {
+			t.Errorf("asked %d times", asked)
+		}
+		time.Sleep(2 * transit)
+		far.do("GET /v1/status")
+		if asked := n.asked.Load(); asked != 2 {
+			t.Errorf("asked %d times, a second later", asked)
+		}
+		for range 3 {
+			far.do("GET /v1/status", "Authorization: Bearer "+goodToken)
+		}
+		if asked := n.asked.Load(); asked != 5 {
+			t.Errorf("asked %d times, for an operator too", asked)
+		}
+	})
 }

@@ -373,13 +373,3 @@ func (p pings) Sessions() []session.Status {
 	}
 	return all
 }
-
-// clock is a monotonic clock that only tests move, so that no cache expires because the machine is slow. Each reading
-// adds a nanosecond, which keeps the readings in order.
-type clock struct {
-	start  time.Time
-	offset atomic.Int64
-}
-
-func (c *clock) now() time.Time          { return c.start.Add(time.Duration(c.offset.Add(1))) }
-func (c *clock) advance(d time.Duration) { c.offset.Add(int64(d)) }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
@@ -107,7 +108,7 @@ func FuzzRequest(f *testing.F) {
 	node.producer(1, nsqd("h1"), [2]string{"t", "c"}, [2]string{"u#ephemeral", ""})
 	node.cluster.propose(node.id, registry.CreateTopic{Topic: "empty"}, registry.Tombstone{Topic: "t", Node: "h1:4151"})
 	cfg := httpapi.DefaultConfig()
-	cfg.Version, cfg.Cluster, cfg.Sessions = "9.8.7", node, pings{nsqd("h1").ID(): cfg.Now()}
+	cfg.Version, cfg.Cluster, cfg.Sessions = "9.8.7", node, pings{nsqd("h1").ID(): time.Now()}
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "metrics") })
 	server := httpapi.New(cfg)

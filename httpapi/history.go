@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/values"
@@ -33,7 +34,7 @@ func (q *queries) history(w http.ResponseWriter, r *request, query url.Values) e
 		if err != nil {
 			return fmt.Errorf("%w: since=%.80q: %w", errInvalidRequest, query.Get("since"), err)
 		}
-		earliest = q.now().Add(-since).UnixMilli()
+		earliest = time.Now().Add(-since).UnixMilli()
 	}
 	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		response := api.History{Changes: []api.PastChange{}, Topic: topic}

@@ -10,8 +10,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -237,34 +237,34 @@ func TestCloseAbortsStalledTLSClients(t *testing.T) {
 	}
 }
 
+// The refusal of a plain request names the port. It must not need a lock for that, which Close may hold while it waits.
 func TestPlainRequestDoesNotBlockClose(t *testing.T) {
 	t.Parallel()
-	began, closing := make(chan struct{}), make(chan struct{})
+	inFlight := newPause()
 	p, _, _ := serveTLS(t, func(c *httpapi.Config) {
-		c.Now = sync.OnceValue(func() time.Time { // Every request calls this first.
-			close(began)
-			<-closing
-			return time.Now()
-		})
+		c.Metrics = http.HandlerFunc(func(http.ResponseWriter, *http.Request) { inFlight.wait() })
 	})
 	plain := p.dial()
 	defer plain.Close()
-	ask(t, plain, "/topics")
-	testutil.Receive(t, began, "the request to begin")
+	ask(t, plain, "/metrics")
+	testutil.Receive(t, inFlight.reached, "the request to begin")
 	closed := make(chan error, 1)
-	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		closed <- p.server.Close(ctx)
-	}()
+	go func() { closed <- p.server.Close(t.Context()) }()
 	testutil.Eventually(t, func() error {
 		if c, err := net.Dial("tcp", p.addr); err == nil {
 			return errors.Join(errors.New("still accepts connections"), c.Close())
 		}
 		return nil
 	})
-	close(closing)
-	if a := readResponse(t, plain, "GET"); a.status != 403 {
+	ctx, refusal := context.WithValue(t.Context(), http.LocalAddrContextKey, plain.RemoteAddr()), httptest.NewRecorder()
+	testutil.Await(t, func() {
+		p.server.Handler().ServeHTTP(refusal, httptest.NewRequestWithContext(ctx, http.MethodGet, "/topics", nil))
+	}, "the refusal")
+	if refusal.Code != 403 {
+		t.Errorf("%d %s", refusal.Code, refusal.Body)
+	}
+	close(inFlight.resume)
+	if a := readResponse(t, plain, "GET"); a.status != 200 {
 		t.Errorf("%+v", a)
 	}
 	if err := testutil.Receive(t, closed, "the server to close"); err != nil {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/api"
@@ -18,7 +17,6 @@ import (
 type queries struct {
 	*reader
 	polls   *longPolls
-	now     func() time.Time
 	version string
 }
 

@@ -29,16 +29,15 @@ type peer struct {
 	stack  netstack.Stack
 	addr   string
 	server *httpapi.Server
-	clock  *clock
 }
 
 // serve opens a Server for the node; adjust may change its Config.
 func serve(t testing.TB, n *fakeNode, adjust ...func(*httpapi.Config)) *peer {
 	t.Helper()
-	p := &peer{fakeNode: n, t: t, clock: &clock{start: time.Now()}}
+	p := &peer{fakeNode: n, t: t}
 	cfg := httpapi.DefaultConfig()
 	cfg.Address, cfg.Version = "127.0.0.1:0", "9.8.7"
-	cfg.Cluster, cfg.Sessions, cfg.Now = n, pings{}, p.clock.now
+	cfg.Cluster, cfg.Sessions = n, pings{}
 	// Most tests are not about access. The others use serveRemote.
 	cfg.AdminCIDR = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 	for _, f := range adjust {
