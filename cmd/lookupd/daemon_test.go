@@ -60,7 +60,7 @@ func TestDaemonServesAndStops(t *testing.T) {
 		base := "http://" + d.http.Addr().String()
 		for path, want := range map[string]string{
 			"/ping": "OK", "/info": version, "/livez": "", "/v1/status": `"seen_by":"solo"`,
-			"/metrics": "raft_state_leader", // Raft reports to the daemon's registry.
+			"/metrics": "lookupd_raft_is_leader 1",
 		} {
 			testutil.Eventually(t, func() error {
 				if body, status := get(t, base+path); status != http.StatusOK || !strings.Contains(body, want) {

@@ -135,7 +135,7 @@ func TestPromisedMetricsAreExported(t *testing.T) {
 		`lookupd_sessions{state="open"} 1`, `lookupd_tcp_request_duration_seconds_count{command="REGISTER"} `,
 		`lookupd_gossip_members{state="alive"} 1`,
 		`lookupd_connections{listener="peer"} 0`, `lookupd_connections{listener="tcp"} 1`,
-		"\nraft_", "\nmemberlist_",
+		"\ngo_goroutines ", "\nprocess_resident_memory_bytes ",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in the metrics", want)

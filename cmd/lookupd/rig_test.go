@@ -18,6 +18,9 @@ import (
 // The rig runs whole peers with their real timeouts, on a virtual clock and a network in memory. It is the default for
 // tests about time or order. See docs/dev/testing.md.
 
+// maxTestTime ends a test that hangs. The timers of its peers would otherwise keep the clock and a core running.
+const maxTestTime = 2 * time.Hour
+
 // testCluster is a network with peers, each on a host of its own.
 type testCluster struct {
 	*memnet.Network
@@ -31,6 +34,8 @@ func runCluster(t *testing.T, size int, test func(*testing.T, *testCluster), fla
 	t.Helper()
 	t.Parallel()
 	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		overdue := time.AfterFunc(maxTestTime, func() { panic(t.Name() + " waits for something that does not happen") })
+		t.Cleanup(func() { overdue.Stop() })
 		c := &testCluster{Network: network, t: t}
 		for i := range size {
 			c.peers = append(c.peers, c.newPeer(string(rune('a'+i))))

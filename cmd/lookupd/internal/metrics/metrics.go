@@ -4,6 +4,7 @@ package metrics
 import (
 	"cmp"
 	"errors"
+	"net/http"
 	"runtime"
 	"strings"
 
@@ -12,21 +13,31 @@ import (
 	gometrics "github.com/hashicorp/go-metrics"
 	gometricsprom "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/lookupd/lookupd/cmd/internal/build"
 )
 
-// NewRegistry returns a registry with the build information and the metrics of the Go runtime, Raft and memberlist.
-func NewRegistry() (*prometheus.Registry, error) {
+// NewRegistry returns the registry of one peer, with the build information.
+func NewRegistry() *prometheus.Registry {
 	reg := prometheus.NewRegistry()
 	info := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "lookupd_build_info", Help: "Always 1; the labels tell the version.",
 	}, []string{"version", "goversion", "revision"})
 	info.WithLabelValues(build.Name(), runtime.Version(), cmp.Or(build.Revision(), "unknown")).Set(1)
-	reg.MustRegister(info, collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return reg, errors.Join(registerLibraries(reg), registerRaftBoltDB(reg))
+	reg.MustRegister(info)
+	return reg
+}
+
+// Handler serves the metrics of a peer together with those of the process: the Go runtime's, and the libraries'.
+func Handler(peer *prometheus.Registry) http.Handler {
+	return promhttp.HandlerFor(prometheus.Gatherers{peer, prometheus.DefaultGatherer}, promhttp.HandlerOpts{})
+}
+
+// ExportLibraries adds the metrics of Raft and memberlist to those of the process. Only main may call it, because the
+// libraries have one sink for all peers in a process, and its summaries cannot follow more than one clock.
+func ExportLibraries() error {
+	return errors.Join(registerLibraries(prometheus.DefaultRegisterer), registerRaftBoltDB(prometheus.DefaultRegisterer))
 }
 
 // registerLibraries exports the metrics of Raft and memberlist, which report to the global sink of go-metrics.
