@@ -9,7 +9,7 @@ import (
 )
 
 // details is the JSON document in a status response. TimeMS is the sender's clock in Unix milliseconds. It is 0 if the
-// sender's release predates the field.
+// sender is still starting.
 type details struct {
 	api.PeerStatus
 	nsqdEvidence
