@@ -92,7 +92,7 @@ func countCell(n int64, isLowerBound bool) any {
 
 // noteDeparted names the nsqds that have just left. It adds no rows, because scripts would take them for live nsqds.
 func noteDeparted(ctx context.Context, e *env) {
-	check, _, err := client.Get[api.Check](ctx, e.lookupd, api.PathCheck)
+	check, err := e.lookupd.Check(ctx)
 	if err != nil {
 		e.out.Notef("Cannot tell whether an nsqd has just left: %v", err)
 	}

@@ -237,7 +237,7 @@ func TestStatusAdvisesNoRestartOfAStuckPeer(t *testing.T) {
 		want string
 	}{
 		"low":                    {api.PeerStatus{DiskLow: new(true)}, "-> free space"},
-		"full, -min-free-disk=0": {api.PeerStatus{DiskLow: new(false), Error: "its disk is full"}, "-> free space"},
+		"full, -min-free-disk=0": {api.PeerStatus{DiskLow: new(false), DiskFull: true}, "-> free space"},
 		"with enough space":      {api.PeerStatus{DiskLow: new(false)}, "-> check its network"},
 	} {
 		test.peer.Health = api.HealthStuck

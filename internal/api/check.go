@@ -45,6 +45,9 @@ type Finding struct {
 	Advice  string `json:"advice,omitempty"`   // `next` without `command`. It is present only if `command` is.
 	Command string `json:"command,omitempty"`  // A shell command that helps with the problem.
 	Runbook string `json:"runbook,omitempty"`  // URL of the runbook.
+	// What to do on an nsqd that has a shared address, and so gets no `command`, for people. Absent otherwise, and from
+	// a peer of 0.6.0.
+	ManualSteps string `json:"manual_steps,omitempty"`
 	// True if the rule has found nothing, or does not apply. Peers of 0.6.0 do not send it, so judge by `level`.
 	Passed bool `json:"passed,omitempty"`
 }

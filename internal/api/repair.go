@@ -2,7 +2,8 @@ package api
 
 import "github.com/lookupd/lookupd/registry"
 
-// SharedAddressReason is part of the reason for a failed repair if the nsqd's address leads to other nsqds too.
+// SharedAddressReason is part of the reason for a failed repair if the nsqd's address leads to other nsqds too. The
+// registry stores only the text of a failure, and peers of 0.6.0 read it, so it must not change.
 const SharedAddressReason = "a shared address gets no changes"
 
 // ChannelRepair is the part of the status that concerns topics without their channels.
@@ -30,6 +31,8 @@ type GapGroup struct {
 	// Why a topic's repair failed, for people. It may quote the nsqd's HTTP response. Absent if none was attempted.
 	Failure   string `json:"failure,omitempty"`
 	Repairing bool   `json:"repairing,omitempty"` // True if the repair of one of the topics has begun and not ended.
+	// True if the repair failed because the nsqd's address leads to other nsqds too. A peer of 0.6.0 does not send it.
+	Shared bool `json:"shared,omitempty"`
 }
 
 // PauseState says whether a pause by channel repair needs an operator's attention.

@@ -71,8 +71,9 @@ func redactPeer(p api.PeerStatus) api.PeerStatus {
 		WaitForCommit: p.WaitForCommit, BootstrapExpect: p.BootstrapExpect,
 		Sessions: p.Sessions, Pending: p.Pending, PendingMS: p.PendingMS, Refused: p.Refused, Refusing: p.Refusing,
 		Orphans: p.Orphans, OrphansEndMS: p.OrphansEndMS, UnlistedTopics: p.UnlistedTopics,
-		DiskLow: p.DiskLow, FreeDisk: p.FreeDisk, DiskProblem: p.DiskProblem, SlowWrites: p.SlowWrites,
-		Error: p.Error, RestartProblem: p.RestartProblem, DataProblem: p.DataProblem, TLSError: p.TLSError,
+		DiskLow: p.DiskLow, DiskFull: p.DiskFull, FreeDisk: p.FreeDisk, DiskProblem: p.DiskProblem,
+		SlowWrites: p.SlowWrites,
+		Error:      p.Error, RestartProblem: p.RestartProblem, DataProblem: p.DataProblem, TLSError: p.TLSError,
 		Awaited: api.AwaitedNSQDs{
 			Refused: p.Awaited.Refused, Running: p.Awaited.Running, Unconfirmed: p.Awaited.Unconfirmed,
 		},

@@ -213,9 +213,11 @@ func TestDisplacedPauseGetsNoCommandForTheOtherHost(t *testing.T) {
 func TestSharedAddressGetsNoCommand(t *testing.T) {
 	g := api.PauseGroup{NSQD: "n:4150", Connected: true, State: api.PauseStuck, Topics: 1, First: []string{"orders"}}
 	for failure, hasCommand := range map[string]bool{"timeout": true, api.SharedAddressReason + ": detail": false} {
-		var s api.Status
-		s.Gaps = []api.GapGroup{{NSQD: g.NSQD, Failure: failure}}
-		if f := health.DescribePause(&s, g, time.Now()); (f.Command != "") != hasCommand {
+		failed := gap("orders", g.NSQD, time.Minute)
+		failed.Failure = failure
+		s := repairSource{gaps: []registry.ChannelGap{failed}}.status()
+		f := health.DescribePause(s, g, time.Now())
+		if (f.Command != "") != hasCommand || (f.ManualSteps == "") != hasCommand {
 			t.Errorf("after %q: got %+v", failure, f)
 		}
 	}
@@ -268,5 +270,15 @@ func TestGapFindingNamesThePeersThatRepairNoStartingNSQD(t *testing.T) {
 	s.Peers[2].RepairStarting = new(false)
 	if f := findingsOf(s, "gaps")[0]; !strings.HasSuffix(f.What, "; -repair-starting-nsqds is off on c") {
 		t.Errorf("got %+v", f)
+	}
+}
+
+func TestOnePeerSufficesToFindASharedAddress(t *testing.T) {
+	t.Parallel()
+	s := testutil.HealthyStatus()
+	s.Peers[0].Coverage.First = []api.UnreachableNSQD{{Producer: "n:1", Reason: "timeout"}, {Producer: "other:1"}}
+	s.Peers[1].Coverage.First = []api.UnreachableNSQD{{Producer: "n:1", Reason: "any words", Shared: true}}
+	if !health.HasSharedAddress(s, "n:1") || health.HasSharedAddress(s, "other:1") {
+		t.Error("only n:1 has a shared address")
 	}
 }

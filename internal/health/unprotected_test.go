@@ -28,7 +28,7 @@ func TestUnprotectedNSQDs(t *testing.T) {
 	}
 	shared := func(count int) *api.RepairCoverage {
 		c := unreachable(1, count)
-		c.First[0].Reason = api.SharedAddressReason + ": different nsqds respond there in turn"
+		c.First[0].Reason, c.First[0].Shared = "different nsqds respond there in turn", true
 		return c
 	}
 	const openPort = "open its HTTP port"
@@ -83,7 +83,7 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		},
 		"reached only at a shared address": {
 			func(p peers) { p[2].Coverage = shared(1) }, "coverage", api.LevelOK,
-			[]string{"nsqd0:4150", api.SharedAddressReason, "this nsqd alone"},
+			[]string{"nsqd0:4150", "in turn", "this nsqd alone"},
 		},
 		"more shared addresses than a peer names": {
 			func(p peers) { p[2].Coverage = shared(3) }, "coverage", api.LevelOK, []string{"2 more nsqds"},

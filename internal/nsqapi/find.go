@@ -102,7 +102,7 @@ func sharedWith(other registry.ProducerID) error {
 	if other == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: nsqd %.80q has it too", errShared, other)
+	return fmt.Errorf("%w: nsqd %.80q has it too", ErrShared, other)
 }
 
 // findAnnounced returns the first IP address of the announced host at which the nsqd responds.
@@ -143,7 +143,7 @@ func (l *Locator) findAnnounced(ctx context.Context, s search, atSource *future)
 		}
 		err = cmp.Or(err, r.err)
 	}
-	if s.byOperator || errors.Is(err, errShared) { // The latter means that this nsqd has responded there.
+	if s.byOperator || errors.Is(err, ErrShared) { // The latter means that this nsqd has responded there.
 		return location{}, err
 	}
 	l.cfg.Logger.Debug("cannot reach an nsqd at its announced address", "nsqd", s.NSQD.ID(), "err", err)

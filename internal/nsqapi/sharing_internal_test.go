@@ -143,7 +143,7 @@ func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			q := Query{NSQD: announcing(hostName), Sharing: tt.sharing}
 			got, err := orderedLocator(tt.source, tt.announced).Locate(t.Context(), q)
-			if got.URL != tt.want || errors.Is(err, errShared) != (tt.want == "") {
+			if got.URL != tt.want || errors.Is(err, ErrShared) != (tt.want == "") {
 				t.Errorf("%s: got %q, %v; want %q", name, got.URL, err, tt.want)
 			}
 		})
@@ -158,10 +158,10 @@ func TestLocateRefusesABalancerBeforeItsNSQDsAlternate(t *testing.T) {
 		nsqd, other := emptyNSQD(hostName), emptyNSQD("other")
 		l := orderedLocator(http.NotFound, inTurn(nsqd, nsqd, nsqd, other, other))
 		q := Query{NSQD: announcing(hostName)}
-		if got, err := l.Locate(t.Context(), q); err == nil || errors.Is(err, errShared) {
+		if got, err := l.Locate(t.Context(), q); err == nil || errors.Is(err, ErrShared) {
 			t.Errorf("after one change of the nsqd: got %q, %v; want another error than a shared address", got.URL, err)
 		}
-		if got, err := l.Locate(t.Context(), q); !errors.Is(err, errShared) {
+		if got, err := l.Locate(t.Context(), q); !errors.Is(err, ErrShared) {
 			t.Errorf("after the first nsqd has returned: got %q, %v; want a shared address", got.URL, err)
 		}
 	})

@@ -2,7 +2,7 @@ package status
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"path/filepath"
 	"testing"
 
@@ -22,7 +22,7 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 		verification: func(registry.ProducerID) (bool, error) { return true, nil },
 		locate: func(_ context.Context, q nsqapi.Query) (nsqapi.Target, error) {
 			if q.Sharing.Source != "" {
-				return nsqapi.Target{}, errors.New("shared")
+				return nsqapi.Target{}, fmt.Errorf("details: %w", nsqapi.ErrShared)
 			}
 			return nsqapi.Target{}, nil
 		},
@@ -48,8 +48,14 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		coverage.poll(t.Context())
-		if got := coverage.report(10); got.Unreachable != step.unreachable || got.Unchecked != 0 {
+		got := coverage.report(10)
+		if got.Unreachable != step.unreachable || got.Unchecked != 0 {
 			t.Errorf("step %d: got %+v, want %d that are unreachable", i, got, step.unreachable)
+		}
+		for _, n := range got.First {
+			if !n.Shared {
+				t.Errorf("step %d: the address of %+v is not marked as shared", i, n)
+			}
 		}
 	}
 }

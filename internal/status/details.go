@@ -28,7 +28,7 @@ func (r *Reporter) Details() []byte {
 	if local.Unavailable != nil {
 		p.UnavailableMS, p.Error = local.UnavailableFor.Milliseconds(), local.Unavailable.Error()
 	}
-	p.Error = cmp.Or(local.WaitingFor, p.Error)
+	p.Error, p.DiskFull = cmp.Or(local.WaitingFor, p.Error), local.DiskFull
 	if local.StuckFor > 0 {
 		p.StuckMS = local.StuckFor.Milliseconds()
 	} else if local.Leader != "" && local.Ready {

@@ -3,6 +3,9 @@ package status
 import (
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/peerpb"
 )
 
 func TestClockOffsetExcludesTheTimeOfTheRequest(t *testing.T) {
@@ -11,5 +14,14 @@ func TestClockOffsetExcludesTheTimeOfTheRequest(t *testing.T) {
 		if got := round.clockOffsetMS(remote); got != want {
 			t.Errorf("remote time %d: offset %d, want %d", remote, got, want)
 		}
+	}
+}
+
+func TestDetailsOfThePreviousReleaseGetTheirMissingFields(t *testing.T) {
+	const about = `{"error": "its disk is full",
+		"coverage": {"first": [{"reason": "a shared address gets no changes: details"}]}}`
+	d := new(Reporter).decodeDetails(cluster.PolledPeer{Response: &peerpb.StatusResponse{About: []byte(about)}})
+	if !d.DiskFull || !d.Coverage.First[0].Shared {
+		t.Errorf("got disk_full %t and %+v", d.DiskFull, d.Coverage)
 	}
 }

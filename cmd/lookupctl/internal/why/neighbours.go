@@ -2,7 +2,6 @@ package why
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
@@ -45,12 +44,12 @@ func (p Probe) blameNeighbours(check api.Check) {
 			continue
 		}
 		advice := adviseOnNeighbours(id, neighbours[id])
-		byHand, hasStepsByHand := strings.CutSuffix(f.Next, ": "+health.SharedAddressAdvice)
 		switch {
 		case f.Rule == "coverage":
 			check.Findings[i].Next = advice
-		case hasStepsByHand:
-			check.Findings[i].Next = advice + ". Or, at an address that leads to " + f.Subject + " alone, " + byHand
+		case f.ManualSteps != "":
+			check.Findings[i].Next = fmt.Sprintf("%s. Or, at an address that leads to %s alone, %s",
+				advice, f.Subject, f.ManualSteps)
 		}
 	}
 }
