@@ -201,7 +201,7 @@ func TestMigrateNamesUnprotectedNSQDs(t *testing.T) {
 	old.responses["GET /topics"] = []byte(`{"topics":[]}`)
 	current.responses["GET /v1/producers?limit=1000&state=open"] = api.ProducersPage{}
 	peer := api.PeerStatus{
-		Name: "a", Role: api.RoleLeader, Health: api.HealthOK, TCPAddress: "127.0.0.1:1", WaitForCommit: "auto",
+		Name: "a", Role: api.RoleLeader, Health: api.HealthOK, TCPAddress: "127.0.0.1:1", Version: "0.6.0",
 		Coverage: &api.RepairCoverage{Unreachable: 1, First: []api.UnreachableNSQD{{Producer: "hidden:4150"}}},
 	}
 	peer.Unverified = []api.UnverifiedClient{{Producer: "slow:4150", Reason: "timeout"}}
