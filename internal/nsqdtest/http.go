@@ -71,7 +71,7 @@ func (n *NSQD) statsLocked(p *process, only string) nsqstats.Stats {
 		t := n.topics[topicName]
 		topic := nsqstats.Topic{
 			Name: topicName, Paused: t.paused, Depth: int64(t.depth), Messages: uint64(t.published),
-			Channels: []nsqstats.Channel{},
+			OnDisk: int64(t.onDisk), Channels: []nsqstats.Channel{},
 		}
 		for _, name := range slices.Sorted(maps.Keys(t.channels)) {
 			c := t.channels[name]

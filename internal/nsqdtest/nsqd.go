@@ -31,6 +31,10 @@ type NSQD struct {
 	Host *memnet.Host
 	// Info is what it announces at its next start.
 	Info registry.ProducerInfo
+	// WrapHTTP, if set, puts a handler in front of the HTTP API from the next start.
+	WrapHTTP func(http.Handler) http.Handler
+	// FailsToFetch makes new topics get no channels from the lookupds, as if those refused HTTP connections.
+	FailsToFetch bool
 
 	t testing.TB
 
@@ -43,6 +47,7 @@ type NSQD struct {
 type topic struct {
 	paused           bool
 	depth, published int
+	onDisk           int // onDisk is the part of depth that an earlier process has left.
 	channels         map[string]*channel
 }
 
@@ -94,6 +99,9 @@ func (n *NSQD) Start() {
 	p := &process{info: n.Info, started: time.Now(), wake: make(chan struct{}, 1), httpAddress: map[string]string{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.server = &http.Server{Handler: n.routes(p)}
+	if n.WrapHTTP != nil {
+		p.server.Handler = n.WrapHTTP(p.server.Handler)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.process = p
@@ -110,7 +118,7 @@ func (n *NSQD) Stop() {
 	maps.DeleteFunc(n.topics, func(name string, _ *topic) bool { return registry.IsEphemeral(name) })
 	for _, t := range n.topics {
 		maps.DeleteFunc(t.channels, func(name string, _ *channel) bool { return registry.IsEphemeral(name) })
-		t.published = 0
+		t.published, t.onDisk = 0, t.depth
 		for _, c := range t.channels {
 			*c = channel{depth: c.depth}
 		}
@@ -165,7 +173,7 @@ func (n *NSQD) Create(topic, channel string) {
 	n.mu.Lock()
 	isNew, p := n.topics[topic] == nil, n.process
 	var lookupds []string
-	if p != nil && isNew {
+	if p != nil && isNew && !n.FailsToFetch {
 		lookupds = slices.Sorted(maps.Values(p.httpAddress))
 	}
 	n.addLocked(topic, "")
@@ -231,6 +239,14 @@ func (n *NSQD) Subscribe(topic, channel string) {
 	t.pump()
 }
 
+// SetPaused pauses or unpauses an existing topic, as an operator does.
+func (n *NSQD) SetPaused(topic string, paused bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.topics[topic].paused = paused
+	n.topics[topic].pump()
+}
+
 // pump copies the topic's messages to the channels that it has at this moment.
 func (t *topic) pump() {
 	if t.paused || len(t.channels) == 0 {
@@ -243,7 +259,7 @@ func (t *topic) pump() {
 			c.depth = 0
 		}
 	}
-	t.depth = 0
+	t.depth, t.onDisk = 0, 0
 }
 
 // Received returns how many messages each channel of a topic has got since the start of the process.
@@ -257,4 +273,31 @@ func (n *NSQD) Received(topic string) map[string]int {
 		}
 	}
 	return received
+}
+
+// TopicState is what an nsqd holds of a topic.
+type TopicState struct {
+	Paused   bool
+	Depth    int            // Depth counts the messages that no channel has got yet.
+	Channels map[string]int // Channels has the number of waiting messages in each channel.
+}
+
+// Equal reports whether two states are the same.
+func (s TopicState) Equal(other TopicState) bool {
+	return s.Paused == other.Paused && s.Depth == other.Depth && maps.Equal(s.Channels, other.Channels)
+}
+
+// Topic returns the state of a topic, which is empty if the nsqd lacks it.
+func (n *NSQD) Topic(name string) TopicState {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	t := n.topics[name]
+	if t == nil {
+		return TopicState{}
+	}
+	state := TopicState{Paused: t.paused, Depth: t.depth, Channels: map[string]int{}}
+	for name, c := range t.channels {
+		state.Channels[name] = c.depth
+	}
+	return state
 }
