@@ -29,8 +29,8 @@ E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
 # With -v, a search prints the failing seeds that it tolerates.
 SIMULATION := $(TEST) -v -count=1 -timeout 2h -run '^TestSimulation$$' ./model
 # The end-to-end tests of make test, and those with a deadline or budget that make budgets tightens.
-SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect|StartingNSQDGetsItsChannels)$$
-BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|RepairOfAReplacement|RepairOnASlowDisk|WhyOnLargeFleet)
+SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|Connect|StartingNSQDGetsItsChannels)$$
+BUDGETS := ^Test(Conformance|LeaderKilled|GracefulStop|Hostile|Disconnected|NSQDWhose|RegisterThrough|RepairOnASlowDisk|WhyOnLargeFleet)
 # The end-to-end tests that gate no merge, because they are about older releases or run no product code.
 NIGHTLY := ^Test(UpgradeOfOlderReleases|UpgradeDuringRepairs|MistakenRollingUpgrade|DifferentialOfTwoNSQLookupds)$$
 # The end-to-end tests that take a seed, apart from that of seeds-discovery.

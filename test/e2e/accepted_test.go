@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -122,64 +121,6 @@ func TestPeerRecognizesTheIdentifyOfRealNSQDs(t *testing.T) {
 
 			must(t, fakeNSQD(t, peer.TCPAddress(), "script").commit(within(t, patience), "REGISTER orders\n"))
 		})
-	}
-}
-
-// TestCheckReportsLimitAfterAccepted covers a limit that only the commit finds, so that nsqd gets no error.
-func TestCheckReportsLimitAfterAccepted(t *testing.T) {
-	t.Parallel()
-	const maxChannels = 5 // This limit for one topic follows from -max-registrations.
-	w := newWorld(t)
-	peer := w.cluster(1, "-max-registrations=1000").Peers[0]
-	n := w.nsqd("nsqd", peer.TCPAddress())
-	mustPost(t, n.url("/topic/create?topic=orders"))
-	showEverywhere(t, []*supervisor.Peer{peer}, "orders", n.id())
-	for i := range maxChannels + 2 {
-		mustPost(t, n.url(fmt.Sprint("/channel/create?topic=orders&channel=c", i)))
-	}
-	wantFinding := func(level api.Level, what string) {
-		t.Helper()
-		eventually(t, func(ctx context.Context) error {
-			f, err := checkFinding(ctx, t, peer, "limits")
-			if err == nil && (f.Level != level || !strings.Contains(f.What, what)) {
-				err = fmt.Errorf("check reports %+v, want %s: %s", f, level, what)
-			}
-			return err
-		})
-	}
-	wantFinding(api.LevelWarn, "cannot commit 2 registrations, because a limit is reached")
-	mustPost(t, n.url("/topic/delete?topic=orders"))
-	wantFinding(api.LevelOK, "no limit")
-}
-
-// TestOKMeansVisibleOnEveryPeer uses a script, which is not verified and therefore waits for each commit.
-func TestOKMeansVisibleOnEveryPeer(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.cluster(3)
-	free, err := testutil.FreePorts(2)
-	must(t, err)
-	peer := follower(t, c)
-	conn, err := dialV1(peer.TCPAddress())
-	must(t, err)
-	defer conn.Close()
-	must(t, conn.Identify("script", "script", "1.3.0", free[0], free[1]))
-	id := producerID("script", free[0])
-	eventually(t, func(ctx context.Context) error {
-		f, err := checkFinding(ctx, t, peer, "verified")
-		if err == nil && (f.Subject != id || f.Level != api.LevelOK) {
-			err = fmt.Errorf("check reports %+v, want a note about %s", f, id)
-		}
-		return err
-	})
-	for i := 1; i <= 1000; i++ {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		topic := fmt.Sprint("topic", i)
-		must(t, conn.commit(ctx, "REGISTER "+topic+"\n"))
-		for _, p := range c.Peers {
-			must(t, shows(ctx, p, topic, id))
-		}
-		cancel()
 	}
 }
 

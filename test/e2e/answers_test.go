@@ -89,12 +89,10 @@ func showEverywhere(t testing.TB, peers []*supervisor.Peer, topic string, ids ..
 
 // sessionState is a session in GET /v1/producers.
 type sessionState struct {
-	ID       string   `json:"id"`
-	Peer     string   `json:"peer"`
-	State    string   `json:"state"`
-	EndsIn   *float64 `json:"ends_in_seconds"`
-	LastPing *float64 `json:"last_ping_seconds"`
-	Pending  int      `json:"pending"`
+	ID      string `json:"id"`
+	Peer    string `json:"peer"`
+	State   string `json:"state"`
+	Pending int    `json:"pending"`
 }
 
 // sessionsOf asks a peer for a producer's sessions, none if there is no such
@@ -198,24 +196,4 @@ func status(ctx context.Context, p *supervisor.Peer) (clusterStatus, error) {
 	var s clusterStatus
 	err := getJSON(ctx, p, "/v1/status", &s)
 	return s, err
-}
-
-// nodeID returns the id that the peer says it has.
-func nodeID(t *testing.T, p *supervisor.Peer) string {
-	t.Helper()
-	var id string
-	eventually(t, func(ctx context.Context) error {
-		s, err := status(ctx, p)
-		if err != nil {
-			return err
-		}
-		for _, peer := range s.Peers {
-			if peer.Name == p.Name() && peer.Health == "ok" {
-				id = peer.ID
-				return nil
-			}
-		}
-		return fmt.Errorf("%s is not among its own peers: %+v", p.Name(), s.Peers)
-	})
-	return id
 }

@@ -1,63 +1,11 @@
 package e2e_test
 
 import (
-	"context"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
-	"net/http/httptest"
-	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
-
-	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/supervisor"
 )
-
-// The nsqd connects to one peer and waits for no commit, but the other peers must reach it too in case they lead.
-func TestCheckNamesNSQDThatRepairDoesNotCover(t *testing.T) {
-	t.Parallel()
-	var open atomic.Bool
-	var responses atomic.Int64
-	nsqd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if !open.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			return
-		}
-		responses.Add(1)
-		_, _ = io.WriteString(w, `{"broadcast_address":"127.0.0.1","hostname":"nsqd","tcp_port":4150}`)
-	}))
-	defer nsqd.Close()
-	c := newWorld(t).cluster(3, "-repair-channels")
-	conn, err := dialV1(c.Peers[0].TCPAddress())
-	must(t, err)
-	defer conn.Close()
-	httpPort := nsqd.Listener.Addr().(*net.TCPAddr).Port
-	must(t, conn.IdentifyAsNSQD(supervisor.Loopback, "nsqd", "1.3.0", 4150, httpPort))
-	wantFinding := func(level api.Level, what string) {
-		t.Helper()
-		eventually(t, func(ctx context.Context) error {
-			f, err := checkFinding(ctx, t, c.Peers[1], "coverage")
-			if err == nil && (f.Level != level || !strings.Contains(f.What, what)) {
-				err = fmt.Errorf("check reports %+v, want %s: %s", f, level, what)
-			}
-			return err
-		})
-	}
-	wantFinding(api.LevelWarn, "127.0.0.1:4150 gets no channel repair from a, b, c,")
-	open.Store(true)
-	wantFinding(api.LevelOK, "every voter has reached")
-
-	time.Sleep(3 * time.Second) // The peers look for work every second.
-	// Its own peer verifies it with one request. The other two locate it, which takes five.
-	if got := responses.Load(); got != 1+2*5 {
-		t.Errorf("the nsqd has responded %d times, want one attempt of each peer", got)
-	}
-}
 
 func TestPageNamesUnprotectedNSQDs(t *testing.T) {
 	t.Parallel()

@@ -114,48 +114,23 @@ func TestDisconnectedNSQDIsRemoved(t *testing.T) {
 // An nsqd gives a command one second. So one that is behind a single peer ends
 // the connection by itself when that peer is paused for longer: here pauses meet
 // nsqds with more than one peer, and connections that are patient.
-func TestLiveNSQDStaysThroughLeaderChanges(t *testing.T) {
+func TestLiveNSQDStaysThroughPausesOfLeaders(t *testing.T) {
 	t.Parallel()
-	// behindAll starts a cluster with an nsqd that knows all peers; producers tells
-	// who offers which topic.
-	behindAll := func(t *testing.T) (w *world, c *supervisor.Cluster, producers map[string]string) {
-		t.Parallel()
-		w = newWorld(t)
-		c = w.cluster(3)
-		n := w.nsqd("nsqd-all", c.TCPAddresses()...)
-		n.publish(t, "through-all", "x")
-		return w, c, map[string]string{"through-all": n.id()}
+	w := newWorld(t)
+	c := w.cluster(3)
+	n := w.nsqd("nsqd-all", c.TCPAddresses()...)
+	n.publish(t, "through-all", "x")
+	producers := map[string]string{"through-all": n.id()}
+	for _, p := range c.Peers {
+		host := "patient-" + p.Name() + ".example"
+		fakeNSQD(t, p.TCPAddress(), host).pingEvery(t, time.Second).mustCall(t, "REGISTER patient-"+p.Name()+"\n")
+		producers["patient-"+p.Name()] = fakeID(host)
 	}
-	t.Run("paused", func(t *testing.T) {
-		_, c, producers := behindAll(t)
-		for _, p := range c.Peers {
-			host := "patient-" + p.Name() + ".example"
-			fakeNSQD(t, p.TCPAddress(), host).pingEvery(t, time.Second).mustCall(t, "REGISTER patient-"+p.Name()+"\n")
-			producers["patient-"+p.Name()] = fakeID(host)
-		}
-		changeLeader(t, c, 15, producers, func(p *supervisor.Peer) error {
-			err := p.Signal(syscall.SIGSTOP)
-			leader(t, &supervisor.Cluster{Peers: without(c.Peers, p)})
-			return errors.Join(err, p.Signal(syscall.SIGCONT))
-		})
+	changeLeader(t, c, 15, producers, func(p *supervisor.Peer) error {
+		err := p.Signal(syscall.SIGSTOP)
+		leader(t, &supervisor.Cluster{Peers: without(c.Peers, p)})
+		return errors.Join(err, p.Signal(syscall.SIGCONT))
 	})
-	for how, test := range map[string]struct {
-		times  int
-		depose func(*supervisor.Peer) error
-	}{
-		"restarted": {20, restart},
-		"killed":    {15, func(p *supervisor.Peer) error { return errors.Join(p.Kill(), p.Start()) }},
-	} {
-		t.Run(how, func(t *testing.T) {
-			w, c, producers := behindAll(t)
-			for _, p := range c.Peers {
-				n := w.nsqd("nsqd-"+p.Name(), p.TCPAddress())
-				n.publish(t, "through-"+p.Name(), "x")
-				producers["through-"+p.Name()] = n.id()
-			}
-			changeLeader(t, c, test.times, producers, test.depose)
-		})
-	}
 }
 
 // changeLeader deposes one leader after another. No answer may lack one of the

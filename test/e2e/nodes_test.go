@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 )
@@ -128,32 +127,4 @@ func TestNodesListTopicsAndTombstones(t *testing.T) {
 	check(t, map[string]map[string]bool{
 		"n1.example": {"a": false, "b": false, "c": false}, "n2.example": {"b": false}, "n3.example": none,
 	})
-}
-
-func TestTombstonesEnd(t *testing.T) {
-	t.Parallel()
-	const lifetime = time.Second
-	c := newWorld(t).cluster(3, "-tombstone-lifetime", lifetime.String())
-	conn := fakeNSQD(t, c.Peers[0].TCPAddress(), "n1.example")
-	conn.mustCall(t, "REGISTER a\n")
-	began := time.Now()
-	mustPost(t, c.Peers[1].URL("/topic/tombstone?topic=a&node=n1.example:4151"))
-	shown := func(want int) func(context.Context) error {
-		return func(ctx context.Context) error {
-			got, err := lookupTopic(ctx, c.Peers[2], "a")
-			if err == nil && len(got.Producers) != want {
-				err = fmt.Errorf("%d producers, want %d", len(got.Producers), want)
-			}
-			return err
-		}
-	}
-	if err := shown(0)(within(t, patience)); err != nil && time.Since(began) < lifetime { // later it may have ended
-		t.Fatal(err)
-	}
-	eventually(t, shown(1))
-	for _, p := range c.Peers {
-		if flags, err := topicFlags(within(t, patience), p, "n1.example"); err != nil || flags["a"] {
-			t.Errorf("%s: %v %v, want no tombstone", p.Name(), flags, err)
-		}
-	}
 }

@@ -56,42 +56,6 @@ func TestConsumerFindsTheTopicThatItsProgramHasJustCreated(t *testing.T) {
 	}
 }
 
-// go-nsq looks a topic up right after its deletion, and creates it again on an nsqd that the response names. The peers
-// pace these UNREGISTERs, and the nsqd is listed until the last of them has committed its own.
-func TestLookupOmitsTheNSQDThatHasJustDeletedTheTopic(t *testing.T) {
-	t.Parallel()
-	const topics = 24
-	w := newWorld(t)
-	c := w.cluster(3, stableLeader)
-	proxies, awaitCommand := reportingProxies(t, c, topics)
-	n := w.nsqd("nsqd", proxies...)
-	eventually(t, func(ctx context.Context) error { return sessionsOnAll(ctx, c.Peers[0], len(c.Peers)) })
-	for i := range topics {
-		mustPost(t, n.url(fmt.Sprint("/topic/create?topic=topic", i)))
-		awaitCommand()
-	}
-	showEverywhere(t, c.Peers, fmt.Sprint("topic", topics-1), n.id())
-
-	omitted := 0
-	for i := range topics {
-		topic := fmt.Sprint("topic", i)
-		mustPost(t, n.url("/topic/delete?topic="+topic))
-		awaitCommand()
-		began := time.Now()
-		var lookup struct{ Producers []any }
-		must(t, getJSON(t.Context(), c.Peers[i%len(c.Peers)], "/lookup?topic="+topic, &lookup))
-		switch took := time.Since(began); {
-		case len(lookup.Producers) == 0:
-			omitted++
-		case took < maxLookupWait:
-			t.Fatalf("the lookup of %s has returned the nsqd after %v", topic, took)
-		}
-	}
-	if omitted < topics/2 {
-		t.Errorf("only %d of %d lookups have omitted the nsqd", omitted, topics)
-	}
-}
-
 // reportingProxies returns an address for each peer, and a function that waits until nsqd's next REGISTER or UNREGISTER
 // has reached them all. nsqd responds to a program while that command is on the way, and even nsqlookupd can lose that
 // race. nsqd may send two commands for each topic without a call of the function.

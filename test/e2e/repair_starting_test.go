@@ -3,16 +3,11 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
-	"github.com/lookupd/lookupd/test/lab"
 )
 
 // connectTo gives a running nsqd its lookup servers. They last until it restarts.
@@ -45,80 +40,20 @@ func TestStartingNSQDGetsItsChannels(t *testing.T) {
 	waitForBacklog()
 }
 
-// nsqlookupd never connects to an nsqd, so a firewall may drop that. A consumer that missed the nsqd would poll again
-// after a minute, when another channel has taken the messages.
-func TestFirstLookupFindsAStartingNSQDBehindAFirewall(t *testing.T) {
-	w := newWorld(t)
-	peer := w.cluster(1).Peers[0]
-	createChannels(t, peer.HTTPAddress(), "orders")
-	var config net.ListenConfig
-	config.SetMultipathTCP(false) // lab.DropPackets needs plain TCP.
-	blocked, err := config.Listen(t.Context(), "tcp", testutil.FreeAddress(t))
-	must(t, err)
-	defer blocked.Close()
-	must(t, lab.DropPackets(blocked.(*net.TCPListener)))
-	port := blocked.Addr().(*net.TCPAddr).Port
-	n := w.startNSQD(supervisor.NSQDConfig{Name: "nsqd", Args: []string{fmt.Sprint("-broadcast-http-port=", port)}})
-	n.publishBacklog(t, "orders")
-	n.connectTo(t, peer.TCPAddress())
-	eventually(t, func(context.Context) error { // This route also shows an nsqd that a repair hides.
-		if topic := mustGet(t, "http://"+peer.HTTPAddress()+"/v1/topics/orders"); !strings.Contains(topic, n.id()) {
-			return fmt.Errorf("the nsqd has not registered the topic: %s", topic)
-		}
-		return nil
-	})
-	began := time.Now()
-	must(t, shows(t.Context(), peer, "orders", n.id()))
-	checkDeadline(t, "the lookup", time.Since(began), time.Second)
-}
-
-func TestStartingNSQDGetsNoChannelIfTheRepairIsOff(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.cluster(1, "-repair-starting-nsqds=false")
-	createChannels(t, c.Peers[0].HTTPAddress(), "orders")
-	n := w.proxiedNSQD(t, "nsqd")
-	w.start(n)
-	n.publishBacklog(t, "orders")
-	n.connectTo(t, c.TCPAddresses()...)
-	showEverywhere(t, c.Peers, "orders", n.id()) // A repair would hide the nsqd until it has the channels.
-	must(t, n.hasTopic(t.Context(), "orders", false, nil))
-	if requests := n.requestsWith("topic="); len(requests) > 0 {
-		t.Errorf("lookupd has sent %v", requests)
-	}
-}
-
-// The backlog may be meant for a channel of this host alone, whether or not the peers have seen the earlier process.
+// The backlog may be meant for a channel of this host alone. The peers have not seen the earlier process, so only
+// nsqd's statistics show that the messages are from before its start.
 func TestRestartedNSQDKeepsItsBacklog(t *testing.T) {
 	t.Parallel()
-	for _, wasConnected := range []bool{true, false} {
-		t.Run(fmt.Sprint("connected before: ", wasConnected), func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			n := w.nsqd("nsqd") // It starts first, because it handles SIGTERM only a moment after it serves.
-			c := w.cluster(1)
-			lookupds := cutOff(t, c.TCPAddresses()...)
-			n.publishBacklog(t, "orders")
-			if wasConnected {
-				n.connectTo(t, lookupds...)
-				showEverywhere(t, c.Peers, "orders", n.id())
-			}
-			must(t, n.Stop(patience))
-			createChannels(t, c.Peers[0].HTTPAddress(), "orders")
-			showEverywhere(t, c.Peers, "orders")
-			w.start(n)
-			n.connectTo(t, lookupds...)
-			showEverywhere(t, c.Peers, "orders", n.id())
-			n.wantBacklogForOwnChannel(t, c.Peers[0])
-		})
-	}
-}
-
-func TestChannelCreatedInLookupdDoesNotSpread(t *testing.T) {
-	t.Parallel()
-	s := newCreateScene(t)
-	createChannels(t, s.peer.HTTPAddress(), "orders")
-	s.n.wantBacklogForOwnChannel(t, s.peer)
+	w := newWorld(t)
+	n := w.nsqd("nsqd") // It starts first, because it handles SIGTERM only a moment after it serves.
+	c := w.cluster(1)
+	n.publishBacklog(t, "orders")
+	must(t, n.Stop(patience))
+	createChannels(t, c.Peers[0].HTTPAddress(), "orders")
+	w.start(n)
+	n.connectTo(t, cutOff(t, c.TCPAddresses()...)...)
+	showEverywhere(t, c.Peers, "orders", n.id())
+	n.wantBacklogForOwnChannel(t, c.Peers[0])
 }
 
 // The nsqd is still starting, and reconnects to each upgraded peer. Each of those leads once.

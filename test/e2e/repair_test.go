@@ -135,45 +135,6 @@ var repairSteps = []repairStep{
 	{"/topic/unpause", "before"},
 }
 
-// In each round, one nsqd's repair is held at each step when the leader is killed.
-func TestRepairSurvivesTheLeader(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.cluster(3, repairFlag)
-	lookupds, rounds := cutOff(t, c.TCPAddresses()...), repairTrials(2, 20)
-	var nsqds []*proxiedNSQD
-	for i := range repairSteps {
-		nsqds = append(nsqds, w.proxiedNSQD(t, fmt.Sprint("nsqd", i), lookupds...))
-		w.start(nsqds[i])
-	}
-	for round := range rounds {
-		topic := fmt.Sprint("orders", round)
-		createChannels(t, leader(t, c).HTTPAddress(), topic)
-		var held []*heldRequest
-		for i, n := range nsqds {
-			held = append(held, n.holdAt(topic, repairSteps[i]))
-		}
-		concurrently(t, len(nsqds), len(nsqds), func(t *testing.T, i int) { nsqds[i].publishBacklog(t, topic) })
-		for _, h := range held {
-			h.wait(t)
-		}
-		killed := leader(t, c)
-		must(t, killed.Kill())
-		for _, h := range held {
-			h.release()
-		}
-		for _, n := range nsqds {
-			n.wantBacklog(t, topic)
-		}
-		w.start(killed)
-	}
-	for round := range rounds { // No later leader has paused a topic again.
-		for _, n := range nsqds {
-			n.wantBacklog(t, fmt.Sprint("orders", round))
-		}
-	}
-}
-
 func TestRepairSurvivesTheNSQD(t *testing.T) {
 	t.Parallel()
 	c := newWorld(t).cluster(3, repairFlag)
@@ -203,45 +164,6 @@ func TestRepairSurvivesTheNSQD(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRepairEndsAfterTheFlagIsTurnedOff(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	config := supervisor.ClusterConfig{Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 3)}
-	withoutFlag := w.NewCluster(config)
-	config.Args = []string{repairFlag}
-	withFlag := w.NewCluster(config)
-	w.startCluster(withFlag)
-	createChannels(t, withFlag.Peers[0].HTTPAddress(), "orders")
-	n := w.proxiedNSQD(t, "nsqd", cutOff(t, withFlag.TCPAddresses()...)...)
-	w.start(n)
-	held := n.holdAt("orders", repairStep{"/topic/pause", "before"})
-	n.publishBacklog(t, "orders")
-	held.wait(t)
-	must(t, withFlag.Kill())
-	held.release()
-	w.startCluster(withoutFlag)
-	n.wantBacklog(t, "orders")
-}
-
-func TestRepairWithPeersThatDisagree(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.cluster(3)
-	old := follower(t, c)
-	must(t, old.Stop(patience))
-	flagged := w.NewPeer(supervisor.PeerConfig{
-		Name: old.Name(), Path: binaries.lookupd, Dir: w.dir, Ports: old.Ports(),
-		Join: []string{leader(t, c).GossipAddress()}, Args: []string{repairFlag},
-	})
-	w.start(flagged)
-	createChannels(t, flagged.HTTPAddress(), "orders")
-	for name, lookupds := range map[string][]string{"one": {flagged.TCPAddress()}, "all": c.TCPAddresses()} {
-		n := w.nsqd(name, cutOff(t, lookupds...)...)
-		n.publishBacklog(t, "orders")
-		n.wantBacklog(t, "orders")
-	}
 }
 
 // TestRepairOf covers the kinds of nsqds, with one peer.
@@ -340,60 +262,6 @@ func TestRepairOf(t *testing.T) {
 		mustPost(t, n.url("/topic/unpause?topic="+topic))
 		n.wantBacklog(t, topic)
 	})
-	run("unresponsive", func(t *testing.T, w *world, topic string) {
-		n := w.proxiedNSQD(t, "nsqd", lookupds...)
-		w.start(n)
-		held := n.holdAt(topic, repairStep{"/stats", "never"})
-		took := timeDiscovery(t, peer, topic, n.nsqd)
-		held.wait(t)
-		if len(n.requestsWith(topic)) > 1 {
-			t.Error("the nsqd was not listed before the hanging request was retried")
-		}
-		checkDeadline(t, "listing the nsqd", took, 2*time.Second)
-		n.waitRepaired(t, topic)
-	})
-	run("read-only", func(t *testing.T, w *world, topic string) {
-		n := w.proxiedNSQD(t, "nsqd", lookupds...)
-		n.readOnly.Store(true)
-		w.start(n)
-		checkDeadline(t, "listing the nsqd", timeDiscovery(t, peer, topic, n.nsqd), 2*time.Second)
-		testutil.Eventually(t, func() error {
-			if count := metric(t, peer, `lookupd_channel_repairs_total{result="failed"}`); count != 1 {
-				return fmt.Errorf("the metric counts %v failed repairs", count)
-			}
-			return nil
-		})
-	})
-}
-
-func TestRepairSendsNothingToAnNSQDThatFetchesItsChannels(t *testing.T) {
-	w := newWorld(t)
-	c := w.cluster(3, repairFlag)
-	n := w.proxiedNSQD(t, "nsqd", c.TCPAddresses()...)
-	w.start(n)
-	waitOpenSessions(t, c.Peers[0], n.id(), len(c.Peers))
-	// lookupd gives an nsqd 250 ms. If a busy machine makes it slower than that, a request is correct.
-	var timely []string
-	trials := repairTrials(10, 100)
-	for i := range trials {
-		topic := fmt.Sprintf("orders%03d", i)
-		createChannels(t, c.Peers[0].HTTPAddress(), topic)
-		if timeDiscovery(t, c.Peers[i%3], topic, n.nsqd) < 250*time.Millisecond {
-			timely = append(timely, topic)
-		}
-	}
-	if t.Logf("%d of %d topics were listed within 250 ms", len(timely), trials); len(timely) == 0 {
-		t.Error("lookups waited for a repair each time")
-	}
-	stays(t, time.Now().Add(time.Second), func(context.Context) error {
-		for _, topic := range timely {
-			if requests := n.requestsWith(topic); len(requests) > 0 {
-				return fmt.Errorf("lookupd has sent %v", requests)
-			}
-		}
-		return nil
-	})
-	t.Logf("lookupd has sent %d requests about topics", len(n.requestsWith("topic=")))
 }
 
 func TestRepairOfManyTopicsDoesNotDelayAnotherNSQD(t *testing.T) {

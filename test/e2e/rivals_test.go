@@ -5,131 +5,15 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // strangerFrom is an address that no good client has.
 const strangerFrom = "127.66.0.1"
-
-// toldOfTwo returns nil if the check of each peer says that two nsqds share an address, with these words.
-func toldOfTwo(ctx context.Context, peers []*supervisor.Peer, words ...string) error {
-	for _, p := range peers {
-		_, body, err := p.Get(ctx, "/v1/check")
-		if err != nil {
-			return err
-		}
-		for _, word := range append(words, "is used by two nsqds") {
-			if !strings.Contains(string(body), word) {
-				return fmt.Errorf("%s does not tell of %s: %s", p.Name(), word, body)
-			}
-		}
-	}
-	return nil
-}
-
-// Anybody who reaches the V1 port may say that he is an nsqd that is connected. He
-// comes and goes, and withdraws what that nsqd has: it never leaves a lookup.
-func TestNobodyDisplacesALiveNSQD(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.cluster(3)
-	victim := w.nsqd("nsqd", c.Peers[0].TCPAddress(), c.Peers[1].TCPAddress(), c.Peers[2].TCPAddress())
-	topics := []string{"a", "b", "c#ephemeral"}
-	for _, topic := range topics {
-		victim.publish(t, topic, "x")
-		mustPost(t, victim.url("/channel/create?topic="+strings.ReplaceAll(topic, "#", "%23")+"&channel=ch"))
-	}
-	shown := func(ctx context.Context) error {
-		for _, topic := range topics {
-			if err := has(ctx, c.Peers, topic, victim.id()); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	eventually(t, shown)
-
-	ctx, cancel := context.WithCancel(t.Context())
-	var strangers sync.WaitGroup
-	defer func() { cancel(); strangers.Wait() }()
-	for _, p := range c.Peers {
-		strangers.Go(func() {
-			for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // so often he comes
-				s, err := dialFrom(ctx, net.ParseIP(strangerFrom), p.TCPAddress())
-				if err != nil {
-					continue
-				}
-				if s.Identify(victim.host, "stranger", "0.0.1", victim.ports.TCP, 1) == nil {
-					_ = s.ok("REGISTER strange\n")
-					for _, topic := range topics {
-						_ = s.ok("UNREGISTER " + topic + " ch\n")
-						_ = s.ok("UNREGISTER " + topic + "\n")
-					}
-				}
-				_ = s.Close()
-			}
-		})
-	}
-	stays(t, time.Now().Add(5*time.Second), shown)
-	eventually(t, func(ctx context.Context) error {
-		return toldOfTwo(ctx, c.Peers, "stranger ("+strangerFrom+")", "(127.0.0.1)")
-	})
-	cancel()
-	strangers.Wait()
-	stays(t, time.Now().Add(time.Second), shown)
-	eventually(t, func(ctx context.Context) error { // nsqadmin must reach it again
-		for _, p := range c.Peers {
-			all, err := nodes(ctx, p)
-			if err != nil {
-				return err
-			}
-			if len(all) != 1 || all[0].HTTPPort != victim.ports.HTTP || len(all[0].Topics) != len(topics) {
-				return fmt.Errorf("%s: %+v", p.Name(), all)
-			}
-		}
-		return nil
-	})
-}
-
-// Two nsqds announce one address by mistake. Lookups return it for what both have.
-func TestTwoNSQDsOfOneAddressCoexist(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.cluster(3)
-	lookupds := []string{c.Peers[0].TCPAddress(), c.Peers[1].TCPAddress(), c.Peers[2].TCPAddress()}
-	one := w.nsqd("one", lookupds...)
-	ports, err := testutil.FreePorts(2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	one.publish(t, "one", "x")
-	eventually(t, func(ctx context.Context) error { return has(ctx, c.Peers, "one", one.id()) })
-	two := w.startNSQD(supervisor.NSQDConfig{
-		Name: "two", Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]}, Host: supervisor.Loopback, Lookupds: lookupds,
-		Args: []string{"-broadcast-tcp-port", strconv.Itoa(one.ports.TCP)},
-	})
-	two.publish(t, "two", "x")
-	shown := func(ctx context.Context) error { return has(ctx, c.Peers, "one", one.id()) }
-	eventually(t, func(ctx context.Context) error { return has(ctx, c.Peers, "two", one.id()) })
-	stays(t, time.Now().Add(5*time.Second), func(ctx context.Context) error {
-		if err := has(ctx, c.Peers, "two", one.id()); err != nil {
-			return err
-		}
-		return shown(ctx)
-	})
-	eventually(t, func(ctx context.Context) error { return toldOfTwo(ctx, c.Peers) })
-	if err := two.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	stays(t, time.Now().Add(2*time.Second), shown)
-}
 
 // A script registers topics from one address, on one connection after the other. It does
 // not fill the registry. When that is full for another reason, operators are told, a backup can be

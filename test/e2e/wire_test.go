@@ -64,17 +64,12 @@ func fakeID(host string) string { return producerID(host, fakePort) }
 // fakeNSQD opens a connection that has said IDENTIFY for host:4150.
 func fakeNSQD(t testing.TB, address, host string) *v1Conn {
 	t.Helper()
-	return fakeNSQDWithPort(t, address, host, fakePort)
-}
-
-func fakeNSQDWithPort(t testing.TB, address, host string, port int) *v1Conn {
-	t.Helper()
 	c, err := dialV1(address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	if err := c.identify(host, port); err != nil {
+	if err := c.identify(host, fakePort); err != nil {
 		t.Fatal(err)
 	}
 	return c

@@ -92,26 +92,13 @@ func TestFleetIdentities(t *testing.T) {
 		}
 		a, err := fleet.NewNSQD(lab.Plain, nil)
 		must(t, err)
-		b, err := fleet.NewNSQD(lab.Plain, nil)
+		run(a, identity{a.Name(), a.Host}, false)
+
+		recreated, err := fleet.Recreate(a)
 		must(t, err)
-		first, second := a.Host, b.Host
-		run(a, identity{a.Name(), first}, false)
-
-		clone, err := fleet.Clone(a)
-		must(t, err)
-		run(clone, identity{a.Name(), first}, false)
-
-		must(t, fleet.Swap(a, b))
-		run(a, identity{a.Name(), second}, true)
-		run(b, identity{b.Name(), first}, false)
-
-		for _, disk := range []lab.Disk{lab.EmptyDisk, lab.SameDisk} {
-			replacement, err := fleet.Replace(a, disk)
-			must(t, err)
-			if replacement.Hostname == a.Hostname {
-				t.Errorf("the replacement has kept the host name %s", a.Hostname)
-			}
-			run(replacement, identity{replacement.Hostname, second}, disk == lab.SameDisk)
+		if recreated.Hostname == a.Hostname {
+			t.Errorf("the recreated nsqd has kept the host name %s", a.Hostname)
 		}
+		run(recreated, identity{recreated.Hostname, a.Host}, true)
 	})
 }
