@@ -16,10 +16,13 @@ import (
 
 // nsqd sends the same UNREGISTER when a name is deleted there and when it shuts down. The leader confirms a deletion in
 // one of two ways. An nsqd that shuts down disconnects soon, so every deletion is confirmed once its session has lasted
-// for DeletionDelay. Such an nsqd has also closed its HTTP port, so a deletion is confirmed earlier if the same
+// for deletionDelay. Such an nsqd has also closed its HTTP port, so a deletion is confirmed earlier if the same
 // process responds and lacks the name. The registry ignores a confirmation once the session has ended.
 
 const (
+	// deletionDelay is how long a topic's last nsqd must stay connected after giving it up, for the topic to count as
+	// deleted there even after the nsqd has left.
+	deletionDelay = 10 * time.Second
 	// The registry is scanned after each change, with an interval between these limits that grows with a scan's cost.
 	minScanInterval = 50 * time.Millisecond
 	maxScanInterval = 250 * time.Millisecond
@@ -35,7 +38,7 @@ func confirmDeletions(ctx context.Context, cfg Config, nsqds *directory) {
 	defer wg.Wait()
 	k := &keeper{}
 	wg.Go(func() {
-		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", k.confirmations)
+		proposeAfter(ctx, cfg, deletionDelay, "confirm deleted topics and channels", k.confirmations)
 	})
 	c := &earlyConfirmer{cfg: cfg, nsqds: nsqds, keeper: k, locating: make(chan struct{}, maxLocating)}
 	c.run(ctx)
