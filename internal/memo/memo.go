@@ -15,12 +15,12 @@ type Value[T any] struct {
 
 // Get returns the cached value if its load began at most maxAge before this call. Otherwise it calls load. Errors are
 // not cached.
-func (v *Value[T]) Get(now func() time.Time, maxAge time.Duration, load func() (T, error)) (T, error) {
-	oldest := now().Add(-maxAge)
+func (v *Value[T]) Get(maxAge time.Duration, load func() (T, error)) (T, error) {
+	oldest := time.Now().Add(-maxAge)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.loadedAt.Before(oldest) {
-		start := now()
+		start := time.Now()
 		value, err := load()
 		if err != nil {
 			return value, err
