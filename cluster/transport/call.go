@@ -91,6 +91,9 @@ func (n *Network) Call(ctx context.Context, to registry.NodeID, req, resp proto.
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", to, ErrUnknownOutcome, err)
 	}
+	if status, ok := resp.(*peerpb.StatusResponse); ok {
+		return n.checkVersion(c.conn, status)
+	}
 	return nil
 }
 

@@ -61,12 +61,14 @@ type conns struct {
 	closed bool
 	open   map[*conn]bool
 	latest map[registry.NodeID]start // of our cluster's peers and of this one
+	tooOld map[registry.NodeID]oldProcess
 }
 
 func newConns(cfg Config, run string) *conns {
 	cs := &conns{
 		open:   map[*conn]bool{},
 		latest: map[registry.NodeID]start{},
+		tooOld: map[registry.NodeID]oldProcess{},
 	}
 	for node, epoch := range cfg.Epochs {
 		cs.latest[node] = start{epoch: epoch}
@@ -75,12 +77,15 @@ func newConns(cfg Config, run string) *conns {
 	return cs
 }
 
-// add takes c in as a connection of r. It refuses an epoch below one that was
+// add takes c in as a connection of r. It refuses a release that is too old, an epoch below one that was
 // seen, a second process with the same one and what is above the limits. It also returns what
 // an earlier start of the peer has left open, and whether this start is the latest.
 func (cs *conns) add(c net.Conn, r remote, inbound bool) (admitted *conn, left []*conn, higher bool, err error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+	if err := cs.checkProtocolLocked(r); err != nil {
+		return nil, nil, false, err
+	}
 	seen := cs.latest[r.node]
 	switch {
 	case cs.closed:

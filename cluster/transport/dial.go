@@ -157,5 +157,6 @@ func (n *Network) handshake(
 func isRefusal(err error) bool {
 	return slices.ContainsFunc([]error{
 		ErrForeignCluster, ErrOldEpoch, ErrOldCopy, ErrDuplicateID, ErrBusy, ErrRemoved, ErrNoCluster, ErrClosed,
+		ErrProtocolVersion,
 	}, func(target error) bool { return errors.Is(err, target) })
 }

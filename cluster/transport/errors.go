@@ -52,6 +52,19 @@ var (
 	ErrProtocolVersion = errors.New("no common protocol version")
 )
 
+// OldPeerError is an ErrProtocolVersion for a peer that is running, does not belong to another cluster, and is older
+// than MinRelease.
+type OldPeerError struct {
+	Node    registry.NodeID
+	Version string // Version is the peer's release, or else its protocol.
+}
+
+func (e *OldPeerError) Error() string {
+	return fmt.Sprintf("%s has %s, and all peers need %s or later", e.Node.Name(), e.Version, MinRelease())
+}
+
+func (e *OldPeerError) Unwrap() error { return ErrProtocolVersion }
+
 // refusedBy is what another peer has against this one.
 type refusedBy struct {
 	node   registry.NodeID

@@ -14,6 +14,8 @@ const (
 	HelloMagic   = helloMagic
 	MaxTermAhead = maxTermAhead
 	UserTimeout  = userTimeout
+	ThisProtocol = thisProtocol
+	MinProtocol  = minProtocol
 )
 
 // Limits that tests reach.

@@ -110,7 +110,7 @@ func FuzzHandshake(f *testing.F) {
 func mayEnter(h *peerpb.Hello) bool {
 	raft, calls := h.GetKind() == peerpb.Kind_KIND_RAFT, h.GetKind() == peerpb.Kind_KIND_CALLS
 	switch {
-	case h.GetMinProtocol() > 1 || h.GetMaxProtocol() < 1, !raft && !calls:
+	case h.GetMinProtocol() > transport.ThisProtocol || h.GetMaxProtocol() < transport.MinProtocol, !raft && !calls:
 	case h.GetFrom() == "" || len(h.GetFrom()) > 128 || h.GetFrom() == "gone-00000009" || h.GetFrom() == "a-00000001":
 		// Its own id is another process's: nobody else knows this one's run.
 	case len(h.GetRunId()) != 16:

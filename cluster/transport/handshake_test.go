@@ -74,7 +74,7 @@ func TestHandshakeRefuses(t *testing.T) {
 		"raft with whoever":            {hello(func(h *peerpb.Hello) { h.To, h.Kind = "", peerpb.Kind_KIND_RAFT }), peerpb.Refusal_REFUSAL_WRONG_PEER},
 		"fresh raft":                   {hello(func(h *peerpb.Hello) { h.ClusterId, h.Kind = "", peerpb.Kind_KIND_RAFT }), peerpb.Refusal_REFUSAL_NO_CLUSTER},
 		"R10 removed peer":             {hello(func(h *peerpb.Hello) { h.From = "gone-00000009" }), peerpb.Refusal_REFUSAL_REMOVED},
-		"too new":                      {hello(func(h *peerpb.Hello) { h.MinProtocol, h.MaxProtocol = 2, 3 }), peerpb.Refusal_REFUSAL_PROTOCOL_VERSION},
+		"too new":                      {hello(func(h *peerpb.Hello) { h.MinProtocol, h.MaxProtocol = 8, 9 }), peerpb.Refusal_REFUSAL_PROTOCOL_VERSION},
 		"too old":                      {hello(func(h *peerpb.Hello) { h.MinProtocol, h.MaxProtocol = 0, 0 }), peerpb.Refusal_REFUSAL_PROTOCOL_VERSION},
 		"no id":                        {hello(func(h *peerpb.Hello) { h.From = "" }), peerpb.Refusal_REFUSAL_MALFORMED},
 		"long id":                      {hello(func(h *peerpb.Hello) { h.From = strings.Repeat("x", 129) }), peerpb.Refusal_REFUSAL_MALFORMED},
@@ -98,7 +98,8 @@ func TestHandshakeRefuses(t *testing.T) {
 			}
 			if c.want != peerpb.Refusal_REFUSAL_NONE {
 				ends(t, conn)
-			} else if welcome.GetEpoch() != 7 || welcome.GetClusterId() != cluster || welcome.GetProtocol() != 1 {
+			} else if welcome.GetEpoch() != 7 || welcome.GetClusterId() != cluster ||
+				welcome.GetProtocol() != min(c.hello.MaxProtocol, transport.ThisProtocol) {
 				t.Fatalf("got %v", welcome)
 			}
 		})
