@@ -32,7 +32,7 @@ SIMULATION := $(TEST) -v -count=1 -timeout 2h -run '^TestSimulation$$' ./model
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|Connect|StartingNSQDGetsItsChannels)$$
 BUDGETS := ^Test(Conformance|LeaderKilled|GracefulStop|Hostile|Disconnected|NSQDWhose|RegisterThrough|RepairOnASlowDisk|WhyOnLargeFleet)
 # The end-to-end tests that gate no merge, because they are about older releases or run no product code.
-NIGHTLY := ^Test(UpgradeOfOlderReleases|UpgradeDuringRepairs|MistakenRollingUpgrade|DifferentialOfTwoNSQLookupds)$$
+NIGHTLY := ^Test(UpgradeOfOlderReleases|UpgradeDuringRepairs|DifferentialOfTwoNSQLookupds)$$
 # The end-to-end tests that take a seed, apart from that of seeds-discovery.
 SEEDED  := ^Test(Differential.*|FleetDifferential|DrainsHideNoMessages|PublishersThroughFaults)$$|^TestHostileClients$$/^X14
 # The tests of deploy that make test leaves out. They compile a tool such as Helm, download something, or need a program

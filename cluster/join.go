@@ -115,8 +115,10 @@ func (j *joiner) joinAny(ctx context.Context, members []membership.Member) error
 		return err
 	}
 	var followers, refusals []error
+	errs := peerErrors{}
 	for _, m := range members {
-		switch err := j.requestJoin(ctx, m.ID); {
+		errs[m.ID] = j.requestJoin(ctx, m.ID)
+		switch err := errs[m.ID]; {
 		case err == nil:
 			return nil
 		case errors.Is(err, errFollows):
@@ -124,6 +126,10 @@ func (j *joiner) joinAny(ctx context.Context, members []membership.Member) error
 		default:
 			refusals = append(refusals, err)
 		}
+	}
+	if err := checkOldCluster(errs); err != nil {
+		j.onFatal(err)
+		return err
 	}
 	if len(refusals) == 0 {
 		refusals = followers // The leader's reason is the more useful one, if there is any.

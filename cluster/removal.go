@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -19,9 +20,9 @@ const (
 	removalCheckDelay = 2 * time.Second
 )
 
-// removalWatch stops this peer once it has been removed from the cluster, or turns out to run on an
-// outdated copy of its data. Raft does not reliably report a removal: the peer may never receive
-// the entry, or may receive one that is never committed.
+// removalWatch stops this peer once it has been removed from the cluster, turns out to run on an outdated copy of its
+// data, or finds too many old voters. Raft does not reliably report a removal: the peer may never receive the entry, or
+// may receive one that is never committed.
 type removalWatch struct {
 	self    *identity
 	dir     *datadir.Dir
@@ -55,7 +56,7 @@ func (w *removalWatch) check(ctx context.Context) error {
 	statuses, errs := w.peers.query(ctx, ids, brief, func(statuses peerStatuses, errs peerErrors) bool {
 		return w.judge(ids, voters, statuses, errs) != nil
 	})
-	return w.judge(ids, voters, statuses, errs)
+	return cmp.Or(w.judge(ids, voters, statuses, errs), checkOldVoters(w.raft.voters(), errs))
 }
 
 // judge interprets the responses. The removal is final if one of ids knows that it

@@ -166,9 +166,9 @@ func TestAdviceForAnUnusableDirectoryNamesTheFlag(t *testing.T) {
 
 // The peer's data are intact, and a restart would meet the same old member.
 func TestAdviceForAnOldMemberNamesBothWaysAndNoReset(t *testing.T) {
-	got := exitFor(fmt.Errorf("%w: b has 0.3.0", cluster.ErrOldMember))
+	got := exitFor(fmt.Errorf("%w: b has 0.5.4", cluster.ErrOldMember))
 	if got.code != exitRefused || strings.Contains(got.next, "reset") ||
-		!strings.Contains(got.next, "stop all peers") || !strings.Contains(got.next, "0.5.4") {
+		!strings.Contains(got.next, "stop all peers") || !strings.Contains(got.next, "0.6.0") {
 		t.Errorf("exit code %d: %s", got.code, got.next)
 	}
 }

@@ -75,14 +75,16 @@ func TestUpgradeLeavesAStoredGapAlone(t *testing.T) {
 		return err
 	})
 
-	w.install(binaries.lookupd)
 	for _, p := range c.Peers {
 		stopPeer(t, p)
-		w.start(p)
-		// nsqd notices a closed connection with one command, and reconnects with the next.
-		for i := range 2 {
-			mustPost(t, n.url(fmt.Sprint("/topic/create?topic=", p.Name(), i)))
-		}
+	}
+	w.install(binaries.lookupd)
+	w.startCluster(c)
+	// nsqd notices a closed connection with one command, and reconnects with the next.
+	for i := range 2 {
+		mustPost(t, n.url(fmt.Sprint("/topic/create?topic=after", i)))
+	}
+	for _, p := range c.Peers {
 		waitOpenSessions(t, p, n.id(), len(c.Peers))
 		lead(t, p)
 	}

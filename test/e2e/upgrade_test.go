@@ -16,25 +16,42 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// olderReleases are the commits from 0.4.0 up to the release before the latest. Their peers can run beside today's.
-var olderReleases = []string{"0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36", "438a961"}
+// olderReleases are the commits of the releases whose peers cannot run beside today's, from 0.3.0 to 0.5.4.
+var olderReleases = []string{"ed5e1d8", "0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36", "438a961"}
 
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	upgradeAndBack(t, releaseOf(t, lab.LatestRelease, "lookupd"), newerLookupd(t))
 }
 
+// TestUpgradeOfOlderReleases stops all peers and starts today's build on them without a pause, while nsqds register and
+// consumers look up.
 func TestUpgradeOfOlderReleases(t *testing.T) {
 	t.Parallel()
 	for _, commit := range olderReleases {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), newerLookupd(t))
+			w := newWorld(t)
+			c := w.clusterForRegistering(t, releaseOf(t, commit, "lookupd"))
+			must(t, lab.WaitFormat(t.Context(), fsm.OldestFormat-1, c.Peers...))
+			nsqds := startRegistering(t, c.Peers)
+			nsqds.work(t)
+			created := createThroughEach(t, c.Peers, "kept")
+			for _, p := range c.Peers {
+				stopPeer(t, p)
+			}
+			w.install(binaries.lookupd)
+			w.startCluster(c)
+			nsqds.work(t)
+			nsqds.stop()
+			wantCreated(t, c.Peers, created)
+			w.joinByReplay(t, c)
 		})
 	}
 }
@@ -111,81 +128,145 @@ func upgradeAndBack(t *testing.T, old, present string) {
 	}
 }
 
-// TestMistakenRollingUpgrade restarts single peers of 0.3.0 on today's build, while nsqds register and consumers look
-// up. Each exits and goes back in place. Then each of the two documented ways works.
+// TestMistakenRollingUpgrade restarts single peers of 0.5.4 on today's build, while nsqds register and consumers look
+// up. Each exits and goes back in place, and a new peer exits without joining. Then the way through 0.6.0 works.
 func TestMistakenRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	// 0.5.4 is the last release that runs beside 0.3.0.
-	old, between := releaseOf(t, "ed5e1d8", "lookupd"), releaseOf(t, "438a961", "lookupd")
-	const oldFormat = 7
-	for _, way := range []string{"stop all peers", "through 0.5.4"} {
-		t.Run(way, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			c := w.clusterForRegistering(t, old)
-			must(t, lab.WaitFormat(t.Context(), oldFormat, c.Peers...))
-			nsqds := startRegistering(t, c.Peers)
-			var created []string
-			for _, p := range c.Peers {
-				lead(t, c.Peer("a")) // The first mistake hits the leader, and the others hit followers.
-				nsqds.work(t)
-				stopPeer(t, p)
-				w.install(binaries.lookupd)
-				wantExitAmongOldPeers(t, p, without(c.Peers, p))
-				for _, other := range without(c.Peers, p) {
-					topic := fmt.Sprint("kept", len(created))
-					mustPost(t, other.URL("/channel/create?channel=c&topic="+topic))
-					created = append(created, topic)
-				}
-				w.install(old)
-				w.start(p)
-				nsqds.pause(func() { sameState(t, c) })
-				if format := mustStatus(t, p).Format; format != oldFormat {
-					t.Fatalf("the cluster has format %d after the mistake, want %d", format, oldFormat)
-				}
-			}
+	old, between := releaseOf(t, "438a961", "lookupd"), releaseOf(t, "492a8ed", "lookupd")
+	w := newWorld(t)
+	c := w.clusterForRegistering(t, old)
+	must(t, lab.WaitFormat(t.Context(), fsm.OldestFormat, c.Peers...))
+	nsqds := startRegistering(t, c.Peers)
+	var created []string
+	for _, p := range c.Peers[:2] {
+		lead(t, c.Peer("a")) // The first mistake hits the leader, and the second a follower.
+		nsqds.work(t)
+		stopPeer(t, p)
+		w.install(binaries.lookupd)
+		wantExitAmongOldPeers(t, p, without(c.Peers, p))
+		created = append(created, createThroughEach(t, without(c.Peers, p), "without-"+p.Name())...)
+		w.install(old)
+		w.start(p)
+		nsqds.pause(func() { sameState(t, c) })
+		wantCreated(t, c.Peers, created)
+	}
 
-			if way == "stop all peers" {
-				for _, p := range c.Peers {
-					stopPeer(t, p)
-				}
-				w.install(binaries.lookupd)
-				w.startCluster(c)
-			} else {
-				for _, release := range []string{between, binaries.lookupd} {
-					w.install(release)
-					for _, p := range c.Peers {
-						stopPeer(t, p)
-						w.start(p)
-						nsqds.work(t)
-					}
-					must(t, lab.WaitFormat(t.Context(), fsm.NewestFormat, c.Peers...))
-				}
-			}
+	wantExitAmongOldPeers(t, w.NewPeer(supervisor.PeerConfig{
+		Name: "d", Path: binaries.lookupd, Dir: t.TempDir(), Ports: ports(t, 1)[0],
+		Join: []string{c.Peers[0].GossipAddress()},
+	}), c.Peers)
+	wantMembers(t, c.Peers[0], 3)
+
+	for _, release := range []string{between, binaries.lookupd} {
+		w.install(release)
+		for _, p := range c.Peers {
+			stopPeer(t, p)
+			w.start(p)
 			nsqds.work(t)
-			nsqds.stop()
-			for _, topic := range created {
-				if got := channels(t, c.Peers[0], topic); !slices.Equal(got, []string{"c"}) {
-					t.Errorf("topic %s has the channels %q", topic, got)
-				}
-			}
-			w.joinByReplay(t, c)
-		})
+		}
+	}
+	nsqds.stop()
+	wantCreated(t, c.Peers, created)
+	w.joinByReplay(t, c)
+}
+
+// TestForgottenOldPeerStopsNobody upgrades two peers of three from 0.5.4. They refuse the third, even if each finds it
+// running and the other one down. The third catches up once it is upgraded too.
+func TestForgottenOldPeerStopsNobody(t *testing.T) {
+	t.Parallel()
+	old, w := releaseOf(t, "438a961", "lookupd"), newWorld(t)
+	c := w.clusterForRegistering(t, old)
+	must(t, lab.WaitFormat(t.Context(), fsm.OldestFormat, c.Peers...))
+	upgraded, forgotten := &supervisor.Cluster{Peers: c.Peers[:2]}, c.Peers[2]
+	created := createThroughEach(t, c.Peers, "before")
+	for _, p := range upgraded.Peers {
+		stopPeer(t, p)
+	}
+	w.install(binaries.lookupd)
+	must(t, upgraded.Peers[0].Start())
+	waitRefusal(t, upgraded.Peers[0], forgotten)
+	w.start(upgraded.Peers[1])
+	waitRefusal(t, upgraded.Peers[1], forgotten)
+	created = append(created, createThroughEach(t, upgraded.Peers, "after")...)
+
+	stranger := w.NewPeer(supervisor.PeerConfig{
+		Name: "d", Path: old, Dir: w.dir, Ports: ports(t, 1)[0], Join: []string{c.Peers[0].GossipAddress()},
+	})
+	must(t, stranger.Start())
+	waitRefusal(t, leader(t, upgraded), stranger)
+	stopPeer(t, stranger)
+	wantMembers(t, c.Peers[0], 3)
+
+	stopPeer(t, forgotten)
+	w.start(forgotten)
+	sameState(t, c)
+	wantCreated(t, c.Peers, created)
+	for _, p := range c.Peers {
+		stopPeer(t, p)
 	}
 }
 
-// wantExitAmongOldPeers starts a peer that must exit with code 3, name one of the old peers, and give both ways out.
+// createThroughEach creates a topic with one channel through each peer, and returns the topics.
+func createThroughEach(t *testing.T, peers []*supervisor.Peer, prefix string) (topics []string) {
+	t.Helper()
+	for _, p := range peers {
+		topic := prefix + "-" + p.Name()
+		mustPost(t, p.URL("/channel/create?channel=c&topic="+topic))
+		topics = append(topics, topic)
+	}
+	return topics
+}
+
+// wantCreated checks that each peer has what createThroughEach has created.
+func wantCreated(t *testing.T, peers []*supervisor.Peer, topics []string) {
+	t.Helper()
+	for _, p := range peers {
+		for _, topic := range topics {
+			if got := channels(t, p, topic); !slices.Equal(got, []string{"c"}) {
+				t.Errorf("topic %s has the channels %q at %s", topic, got, p.Name())
+			}
+		}
+	}
+}
+
+// wantMembers checks the size of Raft's configuration.
+func wantMembers(t *testing.T, p *supervisor.Peer, want int) {
+	t.Helper()
+	isJoining := func(p api.PeerStatus) bool { return p.Role == api.RoleJoining }
+	members := slices.DeleteFunc(mustStatus(t, p).Peers, isJoining)
+	if len(members) != want {
+		t.Errorf("the cluster has %d members, want %d: %+v", len(members), want, members)
+	}
+}
+
+// waitRefusal waits until p has logged that it refuses a peer of 0.5.4.
+func waitRefusal(t *testing.T, p, old *supervisor.Peer) {
+	t.Helper()
+	refusal := regexp.MustCompile(`whose release is too old.* peer=` + old.Name() + `-.* version=0\.5\.4`)
+	eventually(t, func(context.Context) error {
+		log, err := os.ReadFile(p.LogPath())
+		if err == nil && !refusal.Match(log) {
+			err = fmt.Errorf("%s has not refused %s:\n%s", p.Name(), old.Name(), p.LogTail())
+		}
+		return err
+	})
+}
+
+// wantExitAmongOldPeers starts a peer that must exit with code 3, name the old peers, and give both ways out.
 func wantExitAmongOldPeers(t *testing.T, p *supervisor.Peer, old []*supervisor.Peer) {
 	t.Helper()
 	must(t, p.Start())
 	testutil.Receive(t, p.Exited(), "the exit of "+p.Name())
 	log, err := os.ReadFile(p.LogPath())
 	must(t, err)
-	message := regexp.MustCompile(`a peer runs a release before 0\.4\.0.*\n.*`).Find(log)
-	wants := []string{`\b(` + old[0].Name() + "|" + old[1].Name() + `) \w+ v?0\.3\.0`, `(?i)stop all peers`, `0\.5\.4`}
+	message := regexp.MustCompile(`a peer runs a release before 0\.6\.0.*\n.*`).Find(log)
+	wants := []string{"stop all peers", "upgrade all peers to 0.6.0"}
+	for _, peer := range old {
+		wants = append(wants, peer.Name()+" has 0.5.4")
+	}
 	for _, want := range wants {
-		if p.ExitCode() != 3 || !regexp.MustCompile(want).Match(message) {
-			t.Fatalf("%s has exit code %d, want 3 and a log with %s:\n%s", p.Name(), p.ExitCode(), want, p.LogTail())
+		if p.ExitCode() != 3 || !strings.Contains(string(message), want) {
+			t.Fatalf("%s has exit code %d, want 3 and a log with %q:\n%s", p.Name(), p.ExitCode(), want, p.LogTail())
 		}
 	}
 }
