@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// bindAttempts is how often port 0 is tried. The kernel chooses a free TCP port, whose UDP counterpart may be in use.
+	// bindAttempts is how often port 0 is tried. The kernel chooses a free TCP port, which may be in use for UDP.
 	bindAttempts = 10
 	// maxPacketSize is the limit of UDP.
 	maxPacketSize = 64 << 10

@@ -28,7 +28,7 @@ func TestCheckFindsAPendingRegistrationAfter10Seconds(t *testing.T) {
 		p, n := c.peers[0], c.startNSQD("nsqd", c.peers[0])
 		c.peers[1].kill()
 		n.Create("new", "")
-		startStopwatch(t).expect(9*time.Second, 11*time.Second, "the check finds it", p.reports("pending", api.LevelWarn))
+		startStopwatch(t).expect(9*time.Second, 11*time.Second, "it is reported", p.reports("pending", api.LevelWarn))
 	})
 }
 
@@ -104,7 +104,7 @@ func TestCheckFindsAGapAfter5Seconds(t *testing.T) {
 		n.Create(testTopic, "")
 		n.Start()
 		n.CloseHTTP()
-		startStopwatch(t).expect(4*time.Second, 7*time.Second, "the check finds the gap", p.reports("gaps", api.LevelWarn))
+		startStopwatch(t).expect(4*time.Second, 7*time.Second, "it is reported", p.reports("gaps", api.LevelWarn))
 	}, "-repair-channels")
 }
 

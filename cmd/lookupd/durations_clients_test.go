@@ -89,7 +89,7 @@ func TestIdleEventStreamHasAHeartbeatEvery15Seconds(t *testing.T) {
 func TestStatusIsCachedForASecondAndTheCheckForTwo(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *testCluster) {
 		p := c.peers[0]
-		public := func(path string) string { return send(t, c.Host("client"), http.MethodGet, p.url(path), "", "").body }
+		public := func(path string) string { return send(t, p.Host, http.MethodGet, p.url(path), "", "").body }
 		n := c.startNSQD("nsqd")
 		time.Sleep(5 * time.Second)
 		status, check := public(api.PathStatus), public(api.PathCheck)
@@ -98,13 +98,16 @@ func TestStatusIsCachedForASecondAndTheCheckForTwo(t *testing.T) {
 		cached.expect(900*time.Millisecond, 1010*time.Millisecond, "the status is new", func() bool {
 			return public(api.PathStatus) != status
 		})
-		cached.expectBy(2010*time.Millisecond, "the check is new", func() bool { return public(api.PathCheck) != check })
+		cached.expectBy(2010*time.Millisecond, "the check is new", func() bool {
+			return public(api.PathCheck) != check
+		})
 	})
 }
 
 func TestStateHashesAndLimitsAreMeasuredEvery10Seconds(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *testCluster) {
-		const checks, topics = `lookupd_state_hash_checks_total{result="equal"}`, `lookupd_limit_used_ratio{limit="topics"}`
+		const checks = `lookupd_state_hash_checks_total{result="equal"}`
+		const topics = `lookupd_limit_used_ratio{limit="topics"}`
 		p := c.peers[0]
 		time.Sleep(30 * time.Second)
 		before := p.metric(checks)

@@ -46,7 +46,8 @@ func TestChannelThatAnotherPeerHasDeletedCanBeDeletedFor60Seconds(t *testing.T) 
 		deleted.sleepUntil(59 * time.Second)
 		c.peers[1].must(http.MethodPost, api.PathChannelDelete+query, "")
 		deleted.sleepUntil(61 * time.Second)
-		if got := c.peers[2].request(http.MethodPost, api.PathChannelDelete+query, ""); got.status != http.StatusNotFound {
+		got := c.peers[2].request(http.MethodPost, api.PathChannelDelete+query, "")
+		if got.status != http.StatusNotFound {
 			t.Errorf("after 61 s: %d %s", got.status, got.body)
 		}
 	})

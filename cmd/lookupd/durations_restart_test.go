@@ -55,7 +55,7 @@ func TestRestartWaits10MinutesForARunningNSQD(t *testing.T) {
 		restarted.stop()
 		c.CutLinks(n.Host, restarted.Host)
 		restarted.start()
-		startStopwatch(t).expect(599*time.Second, 601*time.Second, "the next peer may restart", witness.allowsRestart(2))
+		startStopwatch(t).expect(599*time.Second, 601*time.Second, "the wait has ended", witness.allowsRestart(2))
 	})
 }
 

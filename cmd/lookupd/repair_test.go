@@ -54,7 +54,7 @@ func TestDefaultRepairAppliesOnlyInAnNSQDsFirstMinute(t *testing.T) {
 			n.SetLookupds(c.peers[0].tcpAddress())
 			time.Sleep(5 * time.Second)
 			if got := n.Received(testTopic)[testChannel]; got != want {
-				t.Errorf("an nsqd connects %v after its start, and the channel gets %d messages, want %d", age, got, want)
+				t.Errorf("connected %v after the start: the channel gets %d messages, want %d", age, got, want)
 			}
 		}
 	})

@@ -65,7 +65,8 @@ func TestUserTimeoutEndsAConnectionAndResetsTheOtherSide(t *testing.T) {
 		}
 		n.CutLinks(n.Host("a"), n.Host("b"))
 		cut := time.Now()
-		if _, err := server.Read(make([]byte, 1)); !errors.Is(err, syscall.ETIMEDOUT) || time.Since(cut) != 3*time.Second {
+		_, err := server.Read(make([]byte, 1))
+		if !errors.Is(err, syscall.ETIMEDOUT) || time.Since(cut) != 3*time.Second {
 			t.Errorf("the server's read after %v: %v", time.Since(cut), err)
 		}
 		n.Heal()
