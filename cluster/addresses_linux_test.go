@@ -7,19 +7,20 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // startNamedCluster starts three peers on 127.0.0.2 that advertise DNS names.
-func startNamedCluster(t *testing.T) ([]*testPeer, *dnsZone) {
+func startNamedCluster(t *testing.T, nw *memnet.Network) ([]*testPeer, *dnsZone) {
 	t.Helper()
 	zone := nameServer(t)
 	ports, err := testutil.FreePorts(6)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return startCluster(t, 3, func(c *cluster.Config) {
+	return startCluster(t, nw, 3, func(c *cluster.Config) {
 		zone.hosts.Store(c.Name, "127.0.0.2")
 		peer, gossip := ":"+strconv.Itoa(ports[0]), ":"+strconv.Itoa(ports[1])
 		ports = ports[2:]
@@ -50,7 +51,7 @@ func (p *testPeer) waitAbsentInGossip(want int) {
 }
 
 func TestMovedPeerIsReadyWhileDNSIsStale(t *testing.T) {
-	peers, zone := startNamedCluster(t)
+	peers, zone := startNamedCluster(t, kernel)
 	leader, followers := leaderOf(t, peers)
 	moved := followers[0]
 	moved.moveTo(t, "127.0.0.1") // This is the source address of all connections over loopback.
@@ -73,7 +74,7 @@ func TestMovedPeerIsReadyWhileDNSIsStale(t *testing.T) {
 }
 
 func TestAllPeersMoveWhileDNSIsStale(t *testing.T) {
-	peers, _ := startNamedCluster(t)
+	peers, _ := startNamedCluster(t, kernel)
 	for _, p := range peers {
 		p.moveTo(t, "127.0.0.3")
 	}
@@ -88,11 +89,11 @@ func TestAllPeersMoveWhileDNSIsStale(t *testing.T) {
 }
 
 func TestPeerWithLostDiskIsReplacedWhileDNSIsStale(t *testing.T) {
-	peers, _ := startNamedCluster(t)
+	peers, _ := startNamedCluster(t, kernel)
 	leader, followers := leaderOf(t, peers)
 	old := followers[0]
 	old.moveTo(t, "127.0.0.3")
-	next := startPeer(t, old.cfg.Name, func(c *cluster.Config) {
+	next := startPeer(t, kernel, old.cfg.Name, func(c *cluster.Config) {
 		c.PeerAddress, c.PeerAdvertise = old.cfg.PeerAddress, old.cfg.PeerAdvertise
 		c.GossipAddress, c.Join = old.cfg.GossipAddress, []string{leader.GossipAddr()}
 	})
@@ -112,7 +113,7 @@ func TestPeerReplacesAStaleAddressWhileDNSIsSlow(t *testing.T) {
 		t.Fatal(err)
 	}
 	port := ":" + strconv.Itoa(ports[0])
-	p := startPeer(t, "a", func(c *cluster.Config) {
+	p := startPeer(t, kernel, "a", func(c *cluster.Config) {
 		c.GossipAddress, c.GossipAdvertise = "127.0.0.1"+port, "a.example."+port
 	})
 	awaitAdvertised := func(want string) {

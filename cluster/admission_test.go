@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -26,9 +27,9 @@ func (p *testPeer) waitJoined(member *testPeer) {
 }
 
 // startCaller starts a cluster of one that keeps dialing an address.
-func startCaller(t *testing.T, address string) *testPeer {
+func startCaller(t *testing.T, nw *memnet.Network, address string) *testPeer {
 	t.Helper()
-	p := startPeer(t, "caller", nil)
+	p := startPeer(t, nw, "caller", nil)
 	p.waitReady()
 	p.stop()
 	p.cfg.Join = []string{address}
@@ -37,24 +38,24 @@ func startCaller(t *testing.T, address string) *testPeer {
 }
 
 func TestNewPeerIgnoresAClusterThatOnlyContactsIt(t *testing.T) {
-	t.Parallel()
-	at := freeAddresses(t, 2)
-	caller := startCaller(t, at[0])
-	p := startPeer(t, "new", func(c *cluster.Config) { c.GossipAddress, c.Join = at[0], at[1:] })
-	p.waitsFor("-join does not lead to it (if this peer belongs there, add " + caller.GossipAddr() + " to -join)")
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		at := freeAddresses(t, 2)
+		caller := startCaller(t, nw, at[0])
+		p := startPeer(t, nw, "new", func(c *cluster.Config) { c.GossipAddress, c.Join = at[0], at[1:] })
+		p.waitsFor("-join does not lead to it (if this peer belongs there, add " + caller.GossipAddr() + " to -join)")
 
-	p.waitJoined(startPeer(t, "intended", func(c *cluster.Config) { c.GossipAddress = at[1] }))
+		p.waitJoined(startPeer(t, nw, "intended", func(c *cluster.Config) { c.GossipAddress = at[1] }))
+	})
 }
 
 // The peer that all others name in -join has nobody to ask after it has lost its disk.
 func TestSeedJoinsTheClusterThatContactsIt(t *testing.T) {
 	t.Parallel()
 	for name, joinsItself := range map[string]bool{"without -join": false, "with itself in -join": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
 			at := freeAddresses(t, 1)
-			caller := startCaller(t, at[0])
-			startPeer(t, "seed", func(c *cluster.Config) {
+			caller := startCaller(t, nw, at[0])
+			startPeer(t, nw, "seed", func(c *cluster.Config) {
 				c.GossipAddress, c.BootstrapExpect = at[0], 3
 				if joinsItself {
 					c.Join = at
@@ -66,102 +67,109 @@ func TestSeedJoinsTheClusterThatContactsIt(t *testing.T) {
 
 // The seeds name only each other, so their -join never leads to the founder.
 func TestSeedsJoinTheClusterThatTheirPoolCreates(t *testing.T) {
-	t.Parallel()
-	seeds := freeAddresses(t, 2)
-	var peers []*testPeer
-	for i, name := range []string{"seed1", "seed2", "a"} {
-		peers = append(peers, startPeer(t, name, func(c *cluster.Config) {
-			c.Join = seeds
-			if i < len(seeds) {
-				c.GossipAddress = seeds[i]
-			} else {
-				c.BootstrapExpect = 2
-			}
-		}))
-	}
-	peers[2].waitsFor("found 1 of 2 expected peers")
-	b := startPeer(t, "b", func(c *cluster.Config) { c.Join, c.BootstrapExpect = seeds, 2 })
-	for _, p := range peers {
-		p.waitJoined(b)
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		seeds := freeAddresses(t, 2)
+		var peers []*testPeer
+		for i, name := range []string{"seed1", "seed2", "a"} {
+			peers = append(peers, startPeer(t, nw, name, func(c *cluster.Config) {
+				c.Join = seeds
+				if i < len(seeds) {
+					c.GossipAddress = seeds[i]
+				} else {
+					c.BootstrapExpect = 2
+				}
+			}))
+		}
+		peers[2].waitsFor("found 1 of 2 expected peers")
+		b := startPeer(t, nw, "b", func(c *cluster.Config) { c.Join, c.BootstrapExpect = seeds, 2 })
+		for _, p := range peers {
+			p.waitJoined(b)
+		}
+	})
 }
 
 func TestClusterNameSeparatesOnlyNewPeers(t *testing.T) {
-	t.Parallel()
-	prod := startPeer(t, "a", func(c *cluster.Config) { c.ClusterName = "prod" })
-	prod.waitReady()
-	p := startPeer(t, "b", func(c *cluster.Config) { c.ClusterName, c.Join = "test", []string{prod.GossipAddr()} })
-	p.waitsFor(prod.GossipAddr() + ": it has another -cluster-name")
-	for _, name := range []string{"prod", "renamed"} {
-		p.stop()
-		p.cfg.ClusterName = name
-		p.start()
-		p.waitJoined(prod)
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		prod := startPeer(t, nw, "a", func(c *cluster.Config) { c.ClusterName = "prod" })
+		prod.waitReady()
+		p := startPeer(t, nw, "b", func(c *cluster.Config) { c.ClusterName, c.Join = "test", []string{prod.GossipAddr()} })
+		p.waitsFor(prod.GossipAddr() + ": it has another -cluster-name")
+		for _, name := range []string{"prod", "renamed"} {
+			p.stop()
+			p.cfg.ClusterName = name
+			p.start()
+			p.waitJoined(prod)
+		}
+	})
 }
 
 func TestNamedSeedIgnoresAnUnnamedCluster(t *testing.T) {
-	t.Parallel()
-	at := freeAddresses(t, 1)
-	caller := startCaller(t, at[0])
-	staging := func(c *cluster.Config) { c.ClusterName, c.Join, c.BootstrapExpect = "staging", at, 2 }
-	seed := startPeer(t, "x", func(c *cluster.Config) {
-		staging(c)
-		c.GossipAddress = at[0]
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		at := freeAddresses(t, 1)
+		caller := startCaller(t, nw, at[0])
+		staging := func(c *cluster.Config) { c.ClusterName, c.Join, c.BootstrapExpect = "staging", at, 2 }
+		seed := startPeer(t, nw, "x", func(c *cluster.Config) {
+			staging(c)
+			c.GossipAddress = at[0]
+		})
+		seed.waitsFor("ignoring the cluster of caller")
+		seed.waitJoined(startPeer(t, nw, "y", staging))
+		if seed.ClusterID() == caller.ClusterID() {
+			t.Error("the new peers have joined the caller's cluster")
+		}
 	})
-	seed.waitsFor("ignoring the cluster of caller")
-	seed.waitJoined(startPeer(t, "y", staging))
-	if seed.ClusterID() == caller.ClusterID() {
-		t.Error("the new peers have joined the caller's cluster")
-	}
 }
 
 func TestReplacementJoinsAlthoughItsSeedIsRetired(t *testing.T) {
-	t.Parallel()
-	member := startPeer(t, "a", nil)
-	at := freeAddresses(t, 3)
-	start := func(name, join string) *testPeer {
-		return startPeer(t, name, func(c *cluster.Config) {
-			c.PeerAddress, c.GossipAddress, c.Join, c.NonVoter = at[0], at[1], []string{join}, true
-		})
-	}
-	lost := start("b", member.GossipAddr())
-	lost.waitJoined(member)
-	lost.stop()
-	start("b", at[2]).waitJoined(member)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		member := startPeer(t, nw, "a", nil)
+		at := freeAddresses(t, 3)
+		start := func(name, join string) *testPeer {
+			return startPeer(t, nw, name, func(c *cluster.Config) {
+				c.PeerAddress, c.GossipAddress, c.Join, c.NonVoter = at[0], at[1], []string{join}, true
+			})
+		}
+		lost := start("b", member.GossipAddr())
+		lost.waitJoined(member)
+		lost.stop()
+		start("b", at[2]).waitJoined(member)
+	})
 }
 
 func TestClusterNamesIgnoreCase(t *testing.T) {
-	t.Parallel()
-	names := map[string]string{"p1": "Prod", "p2": "PROD"}
-	peers := startCluster(t, 2, func(c *cluster.Config) { c.ClusterName = names[c.Name] })
-	startPeer(t, "p3", func(c *cluster.Config) {
-		c.ClusterName, c.Join = "prod", []string{peers[0].GossipAddr()}
-	}).waitJoined(peers[0])
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		names := map[string]string{"p1": "Prod", "p2": "PROD"}
+		peers := startCluster(t, nw, 2, func(c *cluster.Config) { c.ClusterName = names[c.Name] })
+		startPeer(t, nw, "p3", func(c *cluster.Config) {
+			c.ClusterName, c.Join = "prod", []string{peers[0].GossipAddr()}
+		}).waitJoined(peers[0])
+	})
 }
 
 func TestNewPeersWithDifferentNamesBothSayWhyTheyWait(t *testing.T) {
-	t.Parallel()
-	seed := startPeer(t, "a", func(c *cluster.Config) { c.ClusterName, c.BootstrapExpect = "prod", 2 })
-	other := startPeer(t, "b", func(c *cluster.Config) {
-		c.ClusterName, c.BootstrapExpect, c.Join = "test", 2, []string{seed.GossipAddr()}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		seed := startPeer(t, nw, "a", func(c *cluster.Config) { c.ClusterName, c.BootstrapExpect = "prod", 2 })
+		other := startPeer(t, nw, "b", func(c *cluster.Config) {
+			c.ClusterName, c.BootstrapExpect, c.Join = "test", 2, []string{seed.GossipAddr()}
+		})
+		seed.waitsFor("ignoring the new peer b: it has another -cluster-name")
+		other.waitsFor("ignoring the new peer a: it has another -cluster-name")
 	})
-	seed.waitsFor("ignoring the new peer b: it has another -cluster-name")
-	other.waitsFor("ignoring the new peer a: it has another -cluster-name")
 }
 
 func TestNewPeerJoinsWhileOnlyAFollowerHasItsClusterName(t *testing.T) {
-	t.Parallel()
-	leader := startPeer(t, "a", func(c *cluster.Config) { c.ClusterName = "old" })
-	start := func(name, clusterName string) *testPeer {
-		return startPeer(t, name, func(c *cluster.Config) {
-			c.ClusterName, c.Join, c.NonVoter = clusterName, []string{leader.GossipAddr()}, true
-		})
-	}
-	follower := start("b", "old")
-	follower.waitJoined(leader)
-	follower.stop()
-	follower.cfg.ClusterName = "new"
-	follower.start()
-	start("c", "new").waitJoined(leader)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		leader := startPeer(t, nw, "a", func(c *cluster.Config) { c.ClusterName = "old" })
+		start := func(name, clusterName string) *testPeer {
+			return startPeer(t, nw, name, func(c *cluster.Config) {
+				c.ClusterName, c.Join, c.NonVoter = clusterName, []string{leader.GossipAddr()}, true
+			})
+		}
+		follower := start("b", "old")
+		follower.waitJoined(leader)
+		follower.stop()
+		follower.cfg.ClusterName = "new"
+		follower.start()
+		start("c", "new").waitJoined(leader)
+	})
 }

@@ -25,22 +25,23 @@ func (a *slowApplication) Run(ctx context.Context) {
 }
 
 func TestApplicationRunsFromStartUntilClose(t *testing.T) {
-	t.Parallel()
-	n := newIdleNode(t, 3, 0)
-	must(t, n.Close())
-	must(t, n.joiner.setCluster(testClusterID, n.raft.voters()))
-	next, app := New(n.cfg), &slowApplication{running: make(chan struct{})}
-	t.Cleanup(func() { must(t, next.Close()) })
-	must(t, next.Open())
-	resp := &peerpb.StatusResponse{}
-	must(t, n.stubs[peerB].call(&peerpb.StatusRequest{}, resp))
-	if !resp.Unavailable || resp.Version != "" {
-		t.Errorf("before Start, another peer gets {%v}", resp)
-	}
-	next.Start(app)
-	testutil.Receive(t, app.running, "the application to run")
-	must(t, next.Close())
-	if !app.stopped.Load() {
-		t.Error("Close has not waited for the application")
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleNode(t, 3, 0)
+		must(t, n.Close())
+		must(t, n.joiner.setCluster(testClusterID, n.raft.voters()))
+		next, app := New(n.cfg), &slowApplication{running: make(chan struct{})}
+		t.Cleanup(func() { must(t, next.Close()) })
+		must(t, next.Open())
+		resp := &peerpb.StatusResponse{}
+		must(t, n.stubs[peerB].call(&peerpb.StatusRequest{}, resp))
+		if !resp.Unavailable || resp.Version != "" {
+			t.Errorf("before Start, another peer gets {%v}", resp)
+		}
+		next.Start(app)
+		testutil.Receive(t, app.running, "the application to run")
+		must(t, next.Close())
+		if !app.stopped.Load() {
+			t.Error("Close has not waited for the application")
+		}
+	})
 }

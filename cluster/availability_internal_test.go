@@ -36,20 +36,21 @@ func TestPeerIsUnavailableWhileCommitIsOverdue(t *testing.T) {
 }
 
 func TestEachConditionKeepsAPeerFromServing(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	for name, c := range map[string]*condition{
-		"starting": &n.starting, "disk full": &n.diskFull, "stuck": &n.stuck, "reads": &n.reads, "writes": &n.writes,
-	} {
-		cause := errors.New(name)
-		c.set(cause, time.Hour)
-		c.set(cause, 0) // This must not restart the outage.
-		if err := n.Serving(); !errors.Is(err, cause) || n.UnavailableFor() < time.Hour {
-			t.Errorf("%s: Serving() = %v for %v", name, err, n.UnavailableFor())
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		for name, c := range map[string]*condition{
+			"starting": &n.starting, "disk full": &n.diskFull, "stuck": &n.stuck, "reads": &n.reads, "writes": &n.writes,
+		} {
+			cause := errors.New(name)
+			c.set(cause, time.Hour)
+			c.set(cause, 0) // This must not restart the outage.
+			if err := n.Serving(); !errors.Is(err, cause) || n.UnavailableFor() < time.Hour {
+				t.Errorf("%s: Serving() = %v for %v", name, err, n.UnavailableFor())
+			}
+			if !n.report(brief).Unavailable {
+				t.Errorf("%s: the peer tells others that it serves", name)
+			}
+			c.clear()
 		}
-		if !n.report(brief).Unavailable {
-			t.Errorf("%s: the peer tells others that it serves", name)
-		}
-		c.clear()
-	}
+	})
 }

@@ -14,7 +14,7 @@ import (
 // another on an otherwise idle cluster of three, on the leader and through a
 // follower. raft's CommitTimeout must not be in the way of the second.
 func BenchmarkRegisterOneAfterAnother(b *testing.B) {
-	peers := startCluster(b, 3)
+	peers := startCluster(b, kernel, 3)
 	leader, followers := leaderOf(b, peers)
 	for _, via := range []struct {
 		name string
@@ -47,7 +47,7 @@ func BenchmarkRegisterOneAfterAnother(b *testing.B) {
 
 // BenchmarkReadBarrier is the wait of one linearizable reader on an idle cluster.
 func BenchmarkReadBarrier(b *testing.B) {
-	peers := startCluster(b, 3)
+	peers := startCluster(b, kernel, 3)
 	leader, followers := leaderOf(b, peers)
 	for _, via := range []struct {
 		name string

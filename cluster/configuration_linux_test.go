@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/memnet"
 )
 
 // blackHole takes the place of a peer's port: who connects there gets no answer, as where
@@ -40,15 +41,14 @@ func blackHole(t *testing.T, address string) {
 func TestReplaceAPeerThatCannotBeReached(t *testing.T) {
 	t.Parallel()
 	for name, within := range map[string]time.Duration{"removed": time.Hour, "silent for long": 10 * time.Second} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			peers := startCluster(t, 3, func(c *cluster.Config) { c.InactiveTimeout = within })
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			peers := startCluster(t, nw, 3, func(c *cluster.Config) { c.InactiveTimeout = within })
 			leader, followers := leaderOf(t, peers)
 			old := followers[0]
 			began := time.Now()
 			old.stop()
 			blackHole(t, old.PeerAddr())
-			next := startPeer(t, old.cfg.Name, func(c *cluster.Config) {
+			next := startPeer(t, nw, old.cfg.Name, func(c *cluster.Config) {
 				c.InactiveTimeout, c.Join = within, []string{leader.GossipAddr()}
 			})
 			next.waitsFor("lookupctl peer remove " + string(old.ID()))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -30,12 +31,12 @@ type firewall struct {
 }
 
 // startFirewalledCluster starts a cluster with a firewall for each peer, by name.
-func startFirewalledCluster(t *testing.T, size int, change ...func(*testPeer)) ([]*testPeer, map[string]*firewall) {
+func startFirewalledCluster(t *testing.T, nw *memnet.Network, size int, change ...func(*testPeer)) ([]*testPeer, map[string]*firewall) {
 	t.Helper()
 	firewalls := map[string]*firewall{}
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	peers := startPeers(t, size, func(p *testPeer) {
+	peers := startPeers(t, nw, size, func(p *testPeer) {
 		for _, f := range change {
 			f(p)
 		}
@@ -138,9 +139,8 @@ func TestFailoverNeedsNoRaftTimeout(t *testing.T) {
 		},
 	}
 	for name, inject := range faults {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			peers, firewalls := startFirewalledCluster(t, 3)
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			peers, firewalls := startFirewalledCluster(t, nw, 3)
 			leader, followers := leaderOf(t, peers)
 			leader.propose(registry.CreateTopic{Topic: "before"})
 			for _, follower := range followers {
@@ -160,81 +160,84 @@ func TestFailoverNeedsNoRaftTimeout(t *testing.T) {
 }
 
 func TestFollowerThatCannotDialLeaderIsUnavailableAndStartsNoElection(t *testing.T) {
-	t.Parallel()
-	peers, firewalls := startFirewalledCluster(t, 3)
-	leader, followers := leaderOf(t, peers)
-	cut, term := followers[0], leader.RaftInfo().Term
-	firewalls[leader.cfg.Name].block(cut)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers, firewalls := startFirewalledCluster(t, nw, 3)
+		leader, followers := leaderOf(t, peers)
+		cut, term := followers[0], leader.RaftInfo().Term
+		firewalls[leader.cfg.Name].block(cut)
 
-	// The context has no deadline, so the read returns only if it fails fast.
-	testutil.Eventually(t, func() error {
-		if cut.UnavailableFor() < cut.FailFastAfter() {
-			return errors.New("the peer still waits for its leader")
+		// The context has no deadline, so the read returns only if it fails fast.
+		testutil.Eventually(t, func() error {
+			if cut.UnavailableFor() < cut.FailFastAfter() {
+				return errors.New("the peer still waits for its leader")
+			}
+			return nil
+		})
+		if _, err := cut.Await(t.Context(), cluster.Linearizable); !errors.Is(err, cluster.ErrNoQuorum) {
+			t.Errorf("Await() = %v, want ErrNoQuorum", err)
 		}
-		return nil
+		if err := cut.Serving(); !errors.Is(err, cluster.ErrNoQuorum) || !cut.HasLeader() {
+			t.Errorf("Serving() = %v with leader %q, want ErrNoQuorum despite a leader", err, cut.Leader())
+		}
+		if now := leader.RaftInfo().Term; now != term {
+			t.Errorf("the term went from %d to %d", term, now)
+		}
+
+		// The peer responds to the leader, but nothing may depend on it.
+		_, err := leader.TransferLeadership(asked(t), cluster.TransferHow{To: cut.cfg.Name})
+		if !errors.Is(err, cluster.ErrPeerDown) {
+			t.Errorf("TransferLeadership() = %v, want ErrPeerDown", err)
+		}
+		_, err = leader.RemovePeer(asked(t), followers[1].cfg.Name, cluster.RemoveHow{})
+		if !errors.Is(err, cluster.ErrWouldLoseQuorum) {
+			t.Errorf("RemovePeer() = %v, want ErrWouldLoseQuorum", err)
+		}
+
+		firewalls[leader.cfg.Name].block()
+		testutil.Eventually(t, cut.Serving)
 	})
-	if _, err := cut.Await(t.Context(), cluster.Linearizable); !errors.Is(err, cluster.ErrNoQuorum) {
-		t.Errorf("Await() = %v, want ErrNoQuorum", err)
-	}
-	if err := cut.Serving(); !errors.Is(err, cluster.ErrNoQuorum) || !cut.HasLeader() {
-		t.Errorf("Serving() = %v with leader %q, want ErrNoQuorum despite a leader", err, cut.Leader())
-	}
-	if now := leader.RaftInfo().Term; now != term {
-		t.Errorf("the term went from %d to %d", term, now)
-	}
-
-	// The peer responds to the leader, but nothing may depend on it.
-	_, err := leader.TransferLeadership(asked(t), cluster.TransferHow{To: cut.cfg.Name})
-	if !errors.Is(err, cluster.ErrPeerDown) {
-		t.Errorf("TransferLeadership() = %v, want ErrPeerDown", err)
-	}
-	_, err = leader.RemovePeer(asked(t), followers[1].cfg.Name, cluster.RemoveHow{})
-	if !errors.Is(err, cluster.ErrWouldLoseQuorum) {
-		t.Errorf("RemovePeer() = %v, want ErrWouldLoseQuorum", err)
-	}
-
-	firewalls[leader.cfg.Name].block()
-	testutil.Eventually(t, cut.Serving)
 }
 
 func TestOnlyVoterLeadsWithoutRaftTimeout(t *testing.T) {
-	t.Parallel()
-	p := startPeer(t, "solo", nil)
-	if err := p.DisableRaftTimeouts(); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, p.Serving)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		p := startPeer(t, nw, "solo", nil)
+		if err := p.DisableRaftTimeouts(); err != nil {
+			t.Fatal(err)
+		}
+		testutil.Eventually(t, p.Serving)
+	})
 }
 
 // As in a second rolling restart, the successor still has pooled connections from its earlier term.
 func TestTransferToAFormerLeaderAfterRestarts(t *testing.T) {
-	t.Parallel()
-	peers, _ := startFirewalledCluster(t, 3) // These peers keep their addresses.
-	first, others := leaderOf(t, peers)
-	first.waitFormat()
-	transfer := func(to *testPeer) {
-		t.Helper()
-		got, err := to.TransferLeadership(asked(t), cluster.TransferHow{To: to.cfg.Name})
-		if err != nil || got.New != to.cfg.Name {
-			t.Fatalf("transfer to %s: %+v, %v", to.cfg.Name, got, err)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers, _ := startFirewalledCluster(t, nw, 3) // These peers keep their addresses.
+		first, others := leaderOf(t, peers)
+		first.waitFormat()
+		transfer := func(to *testPeer) {
+			t.Helper()
+			got, err := to.TransferLeadership(asked(t), cluster.TransferHow{To: to.cfg.Name})
+			if err != nil || got.New != to.cfg.Name {
+				t.Fatalf("transfer to %s: %+v, %v", to.cfg.Name, got, err)
+			}
 		}
-	}
-	for i, restarted := range others {
-		transfer(others[1-i])
-		restarted.stop()
-		restarted.cfg.Join = []string{first.GossipAddr()}
-		restarted.start()
-		restarted.waitReady()
-		// A peer can be ready while the leader's calls to it still back off from the dials that failed.
-		testutil.Eventually(t, func() error {
-			_, err := restarted.TransferLeadership(asked(t), cluster.TransferHow{To: restarted.cfg.Name, DryRun: true})
-			return err
-		})
-	}
-	for _, p := range peers {
-		if err := p.DisableRaftTimeouts(); err != nil {
-			t.Fatal(err)
+		for i, restarted := range others {
+			transfer(others[1-i])
+			restarted.stop()
+			restarted.cfg.Join = []string{first.GossipAddr()}
+			restarted.start()
+			restarted.waitReady()
+			// A peer can be ready while the leader's calls to it still back off from the dials that failed.
+			testutil.Eventually(t, func() error {
+				_, err := restarted.TransferLeadership(asked(t), cluster.TransferHow{To: restarted.cfg.Name, DryRun: true})
+				return err
+			})
 		}
-	}
-	transfer(first)
+		for _, p := range peers {
+			if err := p.DisableRaftTimeouts(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		transfer(first)
+	})
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -125,7 +126,7 @@ func sendTCP(t *testing.T, p *testPeer, message []byte) {
 // memory for what was only announced.
 func TestBadGossip(t *testing.T) {
 	var log lockedBuffer
-	p := startPeer(t, "a", func(c *cluster.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	p := startPeer(t, kernel, "a", func(c *cluster.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	p.waitReady()
 	random := rand.NewChaCha8([32]byte{})
 	garbage := func(size int) []byte {
@@ -229,9 +230,9 @@ func heap() uint64 {
 // TestGossipOfManyMembers: however many are told of, few are believed.
 func TestGossipOfManyMembers(t *testing.T) {
 	t.Parallel()
-	t.Run("G6 10,000 members", func(t *testing.T) {
+	runInBubble(t, "G6 10,000 members", func(t *testing.T, nw *memnet.Network) {
 		const expect = 9
-		p := startPeer(t, "a", func(c *cluster.Config) { c.BootstrapExpect = expect })
+		p := startPeer(t, nw, "a", func(c *cluster.Config) { c.BootstrapExpect = expect })
 		for first := 0; first < 10_000; first += 100 {
 			var messages [][]byte
 			for i := range 100 {
@@ -252,7 +253,7 @@ func TestGossipOfManyMembers(t *testing.T) {
 // TestGossipCannotHurtRaft: whatever gossip says or costs, the cluster serves.
 func TestGossipCannotHurtRaft(t *testing.T) {
 	t.Parallel()
-	peers := startCluster(t, 3)
+	peers := startCluster(t, kernel, 3)
 	serves := func(t *testing.T, topic string) {
 		t.Helper()
 		testutil.Eventually(t, func() error {

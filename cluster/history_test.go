@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -37,52 +38,54 @@ func (p *testPeer) awaitHistory(want ...string) {
 }
 
 func TestHistoryRecordsChangesOfTheCluster(t *testing.T) {
-	t.Parallel()
-	const operator = "10.0.0.1"
-	ctx, cancel := context.WithTimeout(t.Context(), 3*testutil.Timeout)
-	defer cancel()
-	peers := startCluster(t, 3)
-	leader, followers := leaderOf(t, peers)
-	leader.waitFormat()
-	leader.awaitHistory()
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		const operator = "10.0.0.1"
+		ctx, cancel := context.WithTimeout(t.Context(), 3*testutil.Timeout)
+		defer cancel()
+		peers := startCluster(t, nw, 3)
+		leader, followers := leaderOf(t, peers)
+		leader.waitFormat()
+		leader.awaitHistory()
 
-	joiner := startPeer(t, "p4", func(c *cluster.Config) { c.Join, c.NonVoter = []string{leader.GossipAddr()}, true })
-	joiner.waitReady()
-	joiner.stop()
-	for _, dryRun := range []bool{true, false} {
-		if _, err := followers[0].RemovePeer(ctx, "p4", cluster.RemoveHow{DryRun: dryRun, By: operator}); err != nil {
+		joiner := startPeer(t, nw, "p4", func(c *cluster.Config) { c.Join, c.NonVoter = []string{leader.GossipAddr()}, true })
+		joiner.waitReady()
+		joiner.stop()
+		for _, dryRun := range []bool{true, false} {
+			if _, err := followers[0].RemovePeer(ctx, "p4", cluster.RemoveHow{DryRun: dryRun, By: operator}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want := []string{"peer_joined p4", "peer_removed p4 " + operator}
+		leader.awaitHistory(want...)
+
+		// Only the second of these moves the leadership.
+		next := followers[1].cfg.Name
+		for _, dryRun := range []bool{true, false, false} {
+			how := cluster.TransferHow{To: next, DryRun: dryRun, By: operator}
+			if _, err := followers[0].TransferLeadership(ctx, how); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want = append(want, "leadership_transferred "+next+" "+operator)
+		leader.awaitHistory(want...)
+
+		for _, p := range peers {
+			p.stop()
+		}
+		if _, err := offline.Recover(leader.path); err != nil {
 			t.Fatal(err)
 		}
-	}
-	want := []string{"peer_joined p4", "peer_removed p4 " + operator}
-	leader.awaitHistory(want...)
-
-	// Only the second of these moves the leadership.
-	next := followers[1].cfg.Name
-	for _, dryRun := range []bool{true, false, false} {
-		how := cluster.TransferHow{To: next, DryRun: dryRun, By: operator}
-		if _, err := followers[0].TransferLeadership(ctx, how); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want = append(want, "leadership_transferred "+next+" "+operator)
-	leader.awaitHistory(want...)
-
-	for _, p := range peers {
-		p.stop()
-	}
-	if _, err := offline.Recover(leader.path); err != nil {
-		t.Fatal(err)
-	}
-	leader.start()
-	leader.awaitHistory(append(want, "cluster_recovered "+leader.cfg.Name)...)
+		leader.start()
+		leader.awaitHistory(append(want, "cluster_recovered "+leader.cfg.Name)...)
+	})
 }
 
 func TestHistoryRecordsAnElection(t *testing.T) {
-	t.Parallel()
-	leader, followers := leaderOf(t, startCluster(t, 3))
-	leader.waitFormat()
-	leader.stop()
-	next, _ := leaderOf(t, followers)
-	next.awaitHistory("leader_elected " + next.cfg.Name)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		leader, followers := leaderOf(t, startCluster(t, nw, 3))
+		leader.waitFormat()
+		leader.stop()
+		next, _ := leaderOf(t, followers)
+		next.awaitHistory("leader_elected " + next.cfg.Name)
+	})
 }

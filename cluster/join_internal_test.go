@@ -435,17 +435,18 @@ func TestPeerThatHasSeenAClusterCreatesNoOther(t *testing.T) {
 }
 
 func TestRefusedPeerDoesNotJoinAndExitsIfItIsTooOld(t *testing.T) {
-	t.Parallel()
-	n := newIdleNode(t, 1, 0)
-	for resp, wantExit := range map[*peerpb.JoinResponse]bool{
-		{Code: peerpb.Code_CODE_OK}:                                    false,
-		{Code: peerpb.Code_CODE_UNAVAILABLE, ClusterId: testClusterID}: false,
-		{Code: peerpb.Code_CODE_REFUSED, Format: fsm.NewestFormat + 1}: true,
-	} {
-		n.stubs[peerB].respondWith(resp)
-		err := n.joiner.requestJoin(testContext(t), peerB)
-		if fatal := n.fatalError(); err == nil || (fatal != nil) != wantExit {
-			t.Errorf("after {%v}, requestJoin() = %v and OnFatal got %v", resp, err, fatal)
+	inBubble(t, func(t *testing.T) {
+		n := newIdleNode(t, 1, 0)
+		for resp, wantExit := range map[*peerpb.JoinResponse]bool{
+			{Code: peerpb.Code_CODE_OK}:                                    false,
+			{Code: peerpb.Code_CODE_UNAVAILABLE, ClusterId: testClusterID}: false,
+			{Code: peerpb.Code_CODE_REFUSED, Format: fsm.NewestFormat + 1}: true,
+		} {
+			n.stubs[peerB].respondWith(resp)
+			err := n.joiner.requestJoin(testContext(t), peerB)
+			if fatal := n.fatalError(); err == nil || (fatal != nil) != wantExit {
+				t.Errorf("after {%v}, requestJoin() = %v and OnFatal got %v", resp, err, fatal)
+			}
 		}
-	}
+	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -42,10 +43,9 @@ func TestNewPeersWaitUnlessBootstrapExpectIsMet(t *testing.T) {
 			func(c *cluster.Config, a *testPeer) { c.BootstrapExpect = 5 }, "found 1 of 3 expected peers: a; b has -bootstrap-expect=5",
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			a := startPeer(t, "a", func(c *cluster.Config) { c.BootstrapExpect = 3 })
-			b := startPeer(t, "b", func(c *cluster.Config) {
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			a := startPeer(t, nw, "a", func(c *cluster.Config) { c.BootstrapExpect = 3 })
+			b := startPeer(t, nw, "b", func(c *cluster.Config) {
 				c.Join = []string{a.GossipAddr()}
 				test.change(c, a)
 			})
@@ -55,7 +55,7 @@ func TestNewPeersWaitUnlessBootstrapExpectIsMet(t *testing.T) {
 				b.cfg.BootstrapExpect = 3
 				b.start()
 			}
-			c := startPeer(t, "c", func(c *cluster.Config) { c.BootstrapExpect, c.Join = 3, []string{a.GossipAddr()} })
+			c := startPeer(t, nw, "c", func(c *cluster.Config) { c.BootstrapExpect, c.Join = 3, []string{a.GossipAddr()} })
 			for _, p := range []*testPeer{a, b, c} {
 				p.waitReady()
 			}
@@ -79,10 +79,9 @@ func TestDuplicateNamesOrAddressesPreventBootstrap(t *testing.T) {
 			"b", func(c *cluster.Config, a *testPeer) { c.PeerAdvertise = a.PeerAddr() }, "waiting for b",
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			a := startPeer(t, "a", func(c *cluster.Config) { c.BootstrapExpect = 2 })
-			b := startPeer(t, test.name, func(c *cluster.Config) {
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			a := startPeer(t, nw, "a", func(c *cluster.Config) { c.BootstrapExpect = 2 })
+			b := startPeer(t, nw, test.name, func(c *cluster.Config) {
 				c.BootstrapExpect, c.Join = 2, []string{a.GossipAddr()}
 				test.change(c, a)
 			})
@@ -101,149 +100,159 @@ func TestDuplicateNamesOrAddressesPreventBootstrap(t *testing.T) {
 // TestALivingClusterIsJoined: a peer that has -join creates no cluster beside a living one,
 // whatever else it is told, nor while it cannot know whether there is one.
 func TestALivingClusterIsJoined(t *testing.T) {
-	t.Parallel()
-	gone := startPeer(t, "gone", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-	at := gone.GossipAddr()
-	gone.stop()
-	p := startPeer(t, "p", func(c *cluster.Config) { c.BootstrapExpect, c.Join = 1, []string{at} })
-	p.waitsFor("no member of a cluster answers at -join=" + at + "; to create a cluster with this peer, start it without -join; " + at + ": connection refused")
-	gone.cfg.GossipAddress = at
-	gone.start()
-	p.waitReady()
-	if p.ClusterID() != gone.ClusterID() {
-		t.Errorf("clusters %s and %s", p.ClusterID(), gone.ClusterID())
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		gone := startPeer(t, nw, "gone", func(c *cluster.Config) { c.BootstrapExpect = 1 })
+		at := gone.GossipAddr()
+		gone.stop()
+		p := startPeer(t, nw, "p", func(c *cluster.Config) { c.BootstrapExpect, c.Join = 1, []string{at} })
+		p.waitsFor("no member of a cluster answers at -join=" + at +
+			"; to create a cluster with this peer, start it without -join; " + at + ": connection refused")
+		gone.cfg.GossipAddress = at
+		gone.start()
+		p.waitReady()
+		if p.ClusterID() != gone.ClusterID() {
+			t.Errorf("clusters %s and %s", p.ClusterID(), gone.ClusterID())
+		}
+	})
 }
 
 // TestAPeerThatJoinsItself has nobody to wait for, unless -join leads elsewhere as well.
 func TestAPeerThatJoinsItself(t *testing.T) {
-	t.Parallel()
-	other := startPeer(t, "other", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-	other.cfg.GossipAddress = other.GossipAddr()
-	other.stop()
-	for name, test := range map[string]struct{ host, elsewhere string }{
-		"by address":            {"127.0.0.1", ""},
-		"by name":               {"localhost", ""},
-		"and another":           {"127.0.0.1", other.cfg.GossipAddress},
-		"and a name not in DNS": {"127.0.0.1", "not..known"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := startPeer(t, "p", func(c *cluster.Config) { c.BootstrapExpect = 3 })
-			p.stop()
-			_, port, err := net.SplitHostPort(p.GossipAddr())
-			if err != nil {
-				t.Fatal(err)
-			}
-			p.cfg.GossipAddress, p.cfg.BootstrapExpect, p.cfg.Join = p.GossipAddr(), 1, []string{test.host + ":" + port}
-			if test.elsewhere != "" {
-				p.cfg.Join = append(p.cfg.Join, test.elsewhere)
-			}
-			p.start()
-			if test.elsewhere == "" {
-				p.waitReady()
-				return
-			}
-			p.waitsFor("; " + test.elsewhere + ": ")
-			if test.elsewhere == other.cfg.GossipAddress {
-				other.start()
-				p.waitReady()
-				if p.ClusterID() != other.ClusterID() {
-					t.Errorf("clusters %s and %s", p.ClusterID(), other.ClusterID())
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		other := startPeer(t, nw, "other", func(c *cluster.Config) { c.BootstrapExpect = 1 })
+		other.cfg.GossipAddress = other.GossipAddr()
+		other.stop()
+		for name, test := range map[string]struct{ host, elsewhere string }{
+			"by address":            {"127.0.0.1", ""},
+			"by name":               {"localhost", ""},
+			"and another":           {"127.0.0.1", other.cfg.GossipAddress},
+			"and a name not in DNS": {"127.0.0.1", "not..known"},
+		} {
+			t.Run(name, func(t *testing.T) {
+				p := startPeer(t, nw, "p", func(c *cluster.Config) { c.BootstrapExpect = 3 })
+				p.stop()
+				_, port, err := net.SplitHostPort(p.GossipAddr())
+				if err != nil {
+					t.Fatal(err)
 				}
-			}
-		})
-	}
+				p.cfg.GossipAddress, p.cfg.BootstrapExpect, p.cfg.Join = p.GossipAddr(), 1, []string{test.host + ":" + port}
+				if test.elsewhere != "" {
+					p.cfg.Join = append(p.cfg.Join, test.elsewhere)
+				}
+				p.start()
+				if test.elsewhere == "" {
+					p.waitReady()
+					return
+				}
+				p.waitsFor("; " + test.elsewhere + ": ")
+				if test.elsewhere == other.cfg.GossipAddress {
+					other.start()
+					p.waitReady()
+					if p.ClusterID() != other.ClusterID() {
+						t.Errorf("clusters %s and %s", p.ClusterID(), other.ClusterID())
+					}
+				}
+			})
+		}
+	})
 }
 
 // TestMoreFreshPeersThanFound: three of five create the cluster, the others join it.
 func TestMoreFreshPeersThanFound(t *testing.T) {
-	t.Parallel()
-	hub := startPeer(t, "hub", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-	at := hub.GossipAddr() // all meet at once when a peer starts there
-	hub.stop()
-	var peers []*testPeer
-	for _, name := range []string{"a", "b", "c", "d", "e"} {
-		peers = append(peers, startPeer(t, name, func(c *cluster.Config) {
-			c.BootstrapExpect, c.Join = 3, []string{at}
-			if name == "e" {
-				c.GossipAddress = at
-			}
-		}))
-	}
-	for _, p := range peers {
-		p.waitReady()
-		if p.ClusterID() != peers[0].ClusterID() {
-			t.Errorf("clusters %s and %s", p.ClusterID(), peers[0].ClusterID())
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		hub := startPeer(t, nw, "hub", func(c *cluster.Config) { c.BootstrapExpect = 1 })
+		at := hub.GossipAddr() // all meet at once when a peer starts there
+		hub.stop()
+		var peers []*testPeer
+		for _, name := range []string{"a", "b", "c", "d", "e"} {
+			peers = append(peers, startPeer(t, nw, name, func(c *cluster.Config) {
+				c.BootstrapExpect, c.Join = 3, []string{at}
+				if name == "e" {
+					c.GossipAddress = at
+				}
+			}))
 		}
-	}
+		for _, p := range peers {
+			p.waitReady()
+			if p.ClusterID() != peers[0].ClusterID() {
+				t.Errorf("clusters %s and %s", p.ClusterID(), peers[0].ClusterID())
+			}
+		}
+	})
 }
 
 // TestAnAgreementSurvivesARestart: the founder may have created a cluster that counts on
 // this peer, so while it does not answer the peer takes part in no other.
 func TestAnAgreementSurvivesARestart(t *testing.T) {
-	t.Parallel()
-	living := startPeer(t, "a", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-	// Of the same name, and so refused: it has seen the cluster and is no member.
-	p := startPeer(t, "a", func(c *cluster.Config) { c.Join = []string{living.GossipAddr()} })
-	p.waitsFor("another peer has this name")
-	testutil.Eventually(t, func() error {
-		peers := living.status().Peers
-		if !slices.ContainsFunc(peers, func(s api.PeerStatus) bool {
-			return s.ID == p.ID() && s.Role == api.RoleJoining && strings.Contains(s.Error, "another -node-name")
-		}) {
-			return fmt.Errorf("%+v", peers)
-		}
-		return nil
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		living := startPeer(t, nw, "a", func(c *cluster.Config) { c.BootstrapExpect = 1 })
+		// Of the same name, and so refused: it has seen the cluster and is no member.
+		p := startPeer(t, nw, "a", func(c *cluster.Config) { c.Join = []string{living.GossipAddr()} })
+		p.waitsFor("another peer has this name")
+		testutil.Eventually(t, func() error {
+			peers := living.status().Peers
+			if !slices.ContainsFunc(peers, func(s api.PeerStatus) bool {
+				return s.ID == p.ID() && s.Role == api.RoleJoining && strings.Contains(s.Error, "another -node-name")
+			}) {
+				return fmt.Errorf("%+v", peers)
+			}
+			return nil
+		})
+		living.stop()
+		p.stop()
+		p.cfg.Join = nil // alone it would create a cluster
+		p.start()
+		p.waitsFor("this peer agreed that a creates the cluster, but a does not answer")
 	})
-	living.stop()
-	p.stop()
-	p.cfg.Join = nil // alone it would create a cluster
-	p.start()
-	p.waitsFor("this peer agreed that a creates the cluster, but a does not answer")
 }
 
 // TestPeersOfTwoClustersNoticeEachOther in the status, on both sides. Only who has the other in
 // -join is not healthy: anybody can call a peer.
 func TestPeersOfTwoClustersNoticeEachOther(t *testing.T) {
-	t.Parallel()
-	a := startPeer(t, "a", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-	b := startPeer(t, "b", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-	a.waitReady()
-	b.waitReady()
-	b.stop()
-	b.cfg.Join = []string{a.GossipAddr()}
-	b.start()
-	for p, other := range map[*testPeer]*testPeer{a: b, b: a} {
-		state := api.StateHealthy
-		if p == b {
-			state = api.StateDegraded
-		}
-		testutil.Eventually(t, func() error {
-			s := p.status()
-			foreign := s.Peers[0].Foreign
-			if len(foreign) != 1 || s.State != state || foreign[0].InJoin != (p == b) || !strings.HasSuffix(s.Sentence, "Another cluster is in touch: "+other.cfg.Name+" at "+other.GossipAddr()+".") || foreign[0].ID != other.ID() || foreign[0].ClusterID != other.ClusterID() || foreign[0].Address != other.GossipAddr() {
-				return fmt.Errorf("%s %+v", s.Sentence, foreign)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		a := startPeer(t, nw, "a", func(c *cluster.Config) { c.BootstrapExpect = 1 })
+		b := startPeer(t, nw, "b", func(c *cluster.Config) { c.BootstrapExpect = 1 })
+		a.waitReady()
+		b.waitReady()
+		b.stop()
+		b.cfg.Join = []string{a.GossipAddr()}
+		b.start()
+		for p, other := range map[*testPeer]*testPeer{a: b, b: a} {
+			state := api.StateHealthy
+			if p == b {
+				state = api.StateDegraded
 			}
-			return nil
-		})
-	}
+			testutil.Eventually(t, func() error {
+				s := p.status()
+				foreign := s.Peers[0].Foreign
+				suffix := "Another cluster is in touch: " + other.cfg.Name + " at " + other.GossipAddr() + "."
+				if len(foreign) != 1 || s.State != state || foreign[0].InJoin != (p == b) ||
+					!strings.HasSuffix(s.Sentence, suffix) || foreign[0].ID != other.ID() ||
+					foreign[0].ClusterID != other.ClusterID() || foreign[0].Address != other.GossipAddr() {
+					return fmt.Errorf("%s %+v", s.Sentence, foreign)
+				}
+				return nil
+			})
+		}
+	})
 }
 
 // TestGossipOnAName: memberlist would listen on all interfaces, without the key that those need.
 func TestGossipOnAName(t *testing.T) {
-	t.Parallel()
-	p := startPeer(t, "a", func(c *cluster.Config) { c.GossipAddress = "localhost:0" })
-	if at := p.GossipAddr(); !strings.HasPrefix(at, "127.0.0.1:") {
-		t.Errorf("listens on %s", at)
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		p := startPeer(t, nw, "a", func(c *cluster.Config) { c.GossipAddress = "localhost:0" })
+		if at := p.GossipAddr(); !strings.HasPrefix(at, "127.0.0.1:") {
+			t.Errorf("listens on %s", at)
+		}
+	})
 }
 
 // TestBootstrapExpectIgnoredAfterJoin: a peer of a cluster founds no other one.
 func TestBootstrapExpectIgnoredAfterJoin(t *testing.T) {
 	t.Parallel()
-	t.Run("C7 bootstrap-expect with state", func(t *testing.T) {
+	runInBubble(t, "C7 bootstrap-expect with state", func(t *testing.T, nw *memnet.Network) {
 		var log lockedBuffer
-		p := startPeer(t, "a", nil)
+		p := startPeer(t, nw, "a", nil)
 		p.waitReady()
 		was := p.ClusterID()
 		p.stop()

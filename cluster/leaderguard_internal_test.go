@@ -29,8 +29,7 @@ func TestStartingPeerDeposesNoLeaderThatItWouldReplace(t *testing.T) {
 		"only the peer's elections have failed":   {4, 4, position{4, 2}, responds},
 		"the leader has a later entry":            {5, 5, position{5, 1}, responds},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runInBubble(t, name, func(t *testing.T) {
 			n := newIdleNode(t, 3, 0)
 			must(t, n.raftLog.StoreLog(&raft.Log{Index: 2, Term: 4, Type: raft.LogNoop}))
 			must(t, n.stubs[peerC].appendEntries(&raft.AppendEntriesRequest{Term: 6}))

@@ -114,7 +114,7 @@ func TestNameServerDown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	peers := startCluster(t, 3, func(c *cluster.Config) {
+	peers := startCluster(t, kernel, 3, func(c *cluster.Config) {
 		port := strconv.Itoa(ports[0])
 		ports = ports[1:]
 		c.PeerAddress, c.PeerAdvertise = "127.0.0.1:"+port, "peer-"+port+".example.:"+port
@@ -139,7 +139,7 @@ func TestNewPeersFormAClusterWhileDNSIsSlow(t *testing.T) {
 	var peers []*testPeer
 	for i, name := range []string{"a", "b"} {
 		peerPort, gossipPort := ports[2+i], ports[i]
-		peers = append(peers, startPeer(t, name, func(c *cluster.Config) {
+		peers = append(peers, startPeer(t, kernel, name, func(c *cluster.Config) {
 			c.PeerAddress, c.PeerAdvertise = fmt.Sprint("127.0.0.1:", peerPort), nameOf(peerPort)
 			c.GossipAddress, c.GossipAdvertise = fmt.Sprint("127.0.0.1:", gossipPort), nameOf(gossipPort)
 			c.BootstrapExpect, c.Join = 2, []string{nameOf(ports[0]), nameOf(ports[1])}

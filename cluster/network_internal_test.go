@@ -103,52 +103,55 @@ func (s *stubPeer) installSnapshot(index uint64, size int64, data io.Reader) err
 
 // Package transport skips each check for which the Node passes no function.
 func TestHarmfulRequestsDoNotReachRaft(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	c := n.stubs[peerC]
-	for name, send := range map[string]func() error{
-		"an entry without a checksum": func() error {
-			entries := []*raft.Log{{Index: 2, Term: 3, Type: raft.LogNoop}}
-			req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 1, PrevLogTerm: 1, Entries: entries}
-			return c.appendEntries(req)
-		},
-		"an implausible term":   func() error { return c.appendEntries(&raft.AppendEntriesRequest{Term: 1 << 40}) },
-		"an oversized snapshot": func() error { return c.installSnapshot(9, 1<<60, strings.NewReader("")) },
-		"a transfer by a follower": func() error {
-			to, req := n.ID(), &raft.TimeoutNowRequest{RPCHeader: c.header()}
-			return c.Transport().TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
-		},
-	} {
-		if err := inBackground(t, send)(); err == nil || n.raft.CurrentTerm() != 2 {
-			t.Fatalf("%s got %v, and the term is %d", name, err, n.raft.CurrentTerm())
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		c := n.stubs[peerC]
+		for name, send := range map[string]func() error{
+			"an entry without a checksum": func() error {
+				entries := []*raft.Log{{Index: 2, Term: 3, Type: raft.LogNoop}}
+				req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 1, PrevLogTerm: 1, Entries: entries}
+				return c.appendEntries(req)
+			},
+			"an implausible term":   func() error { return c.appendEntries(&raft.AppendEntriesRequest{Term: 1 << 40}) },
+			"an oversized snapshot": func() error { return c.installSnapshot(9, 1<<60, strings.NewReader("")) },
+			"a transfer by a follower": func() error {
+				to, req := n.ID(), &raft.TimeoutNowRequest{RPCHeader: c.header()}
+				return c.Transport().TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
+			},
+		} {
+			if err := inBackground(t, send)(); err == nil || n.raft.CurrentTerm() != 2 {
+				t.Fatalf("%s got %v, and the term is %d", name, err, n.raft.CurrentTerm())
+			}
 		}
-	}
+	})
 }
 
 func TestSnapshotBehindTheStateOrTheCommitIndexIsIgnored(t *testing.T) {
-	t.Parallel()
-	applied, committed := newIdleFollower(t), newIdleLeader(t, 3, 0)
-	applied.applyAt(9, registry.Noop{})
-	for n, index := range map[*idleNode]uint64{applied: 9, committed: committed.commitWithoutApplying()} {
-		if settled := n.settledIndex(); settled != index {
-			t.Fatalf("the settled index is %d, want %d", settled, index)
+	inBubble(t, func(t *testing.T) {
+		applied, committed := newIdleFollower(t), newIdleLeader(t, 3, 0)
+		applied.applyAt(9, registry.Noop{})
+		for n, index := range map[*idleNode]uint64{applied: 9, committed: committed.commitWithoutApplying()} {
+			if settled := n.settledIndex(); settled != index {
+				t.Fatalf("the settled index is %d, want %d", settled, index)
+			}
+			must(t, n.stubs[peerB].installSnapshot(index-1, 0, strings.NewReader(""))) // Raft could not install this one.
 		}
-		must(t, n.stubs[peerB].installSnapshot(index-1, 0, strings.NewReader(""))) // Raft could not install this one.
-	}
+	})
 }
 
 func TestEarlierEpochOfAPeerIsRefusedAfterARestart(t *testing.T) {
-	t.Parallel()
-	n := newIdleNode(t, 3, 0)
-	req := &peerpb.StatusRequest{Brief: true}
-	must(t, n.newStub(peerB, 2).call(req, &peerpb.StatusResponse{}))
-	n.start(n.allLoops...)
-	waitUntil(t, "the epoch is on disk", func() bool {
-		known, err := n.cfg.Dir.LoadAddresses()
-		return err == nil && known[peerB].Epoch == 2
+	inBubble(t, func(t *testing.T) {
+		n := newIdleNode(t, 3, 0)
+		req := &peerpb.StatusRequest{Brief: true}
+		must(t, n.newStub(peerB, 2).call(req, &peerpb.StatusResponse{}))
+		n.start(n.allLoops...)
+		waitUntil(t, "the epoch is on disk", func() bool {
+			known, err := n.cfg.Dir.LoadAddresses()
+			return err == nil && known[peerB].Epoch == 2
+		})
+		must(t, n.restart(testClusterID))
+		if err := n.stubs[peerB].call(req, &peerpb.StatusResponse{}); !errors.Is(err, transport.ErrOldEpoch) {
+			t.Errorf("the peer in epoch 1 got %v", err)
+		}
 	})
-	must(t, n.restart(testClusterID))
-	if err := n.stubs[peerB].call(req, &peerpb.StatusResponse{}); !errors.Is(err, transport.ErrOldEpoch) {
-		t.Errorf("the peer in epoch 1 got %v", err)
-	}
 }

@@ -90,7 +90,7 @@ func TestBatchThatMayBeInALogIsResentUnchanged(t *testing.T) {
 		"lost connection": func(n *idleNode, _ chan<- proto.Message) { n.net.CloseConnections(peerB) },
 		"new term":        func(n *idleNode, _ chan<- proto.Message) { n.followLeader(peerB, 3) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		runInBubble(t, name, func(t *testing.T) {
 			n := newIdleFollower(t)
 			requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
 			ctx, giveUp := context.WithCancel(t.Context())
@@ -110,131 +110,139 @@ func TestBatchThatMayBeInALogIsResentUnchanged(t *testing.T) {
 }
 
 func TestBatchThatIsInNoLogDropsAbandonedCommands(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
-	ctx, giveUp := context.WithCancel(t.Context())
-	wanted := newProposal(t.Context(), "wanted")
-	n.startBatch(newProposal(ctx, "abandoned"), wanted)
-	receiveBatch(t, requests)
-	giveUp()
-	responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_NOT_LEADER}
-	if retry := receiveBatch(t, requests); !slices.Equal(retry.Commands, wanted.commands) {
-		t.Errorf("the retry has %v, want %v", retry.Commands, wanted.commands)
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
+		ctx, giveUp := context.WithCancel(t.Context())
+		wanted := newProposal(t.Context(), "wanted")
+		n.startBatch(newProposal(ctx, "abandoned"), wanted)
+		receiveBatch(t, requests)
+		giveUp()
+		responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+		if retry := receiveBatch(t, requests); !slices.Equal(retry.Commands, wanted.commands) {
+			t.Errorf("the retry has %v, want %v", retry.Commands, wanted.commands)
+		}
+	})
 }
 
 func TestBatchesCarryTheOriginTheEpochAndRisingNumbers(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	n.epoch = 7
-	requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
-	n.start(n.proposer.run)
-	for _, number := range []uint64{1, 2} {
-		write := inBackground(t, func() error { _, _, err := n.Propose(t.Context(), registry.Noop{}); return err })
-		if b := receiveBatch(t, requests); b.Origin != n.ID() || b.Epoch != 7 || b.Number != number {
-			t.Errorf("batch %d of epoch 7 is %+v", number, b)
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		n.epoch = 7
+		requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
+		n.start(n.proposer.run)
+		for _, number := range []uint64{1, 2} {
+			write := inBackground(t, func() error { _, _, err := n.Propose(t.Context(), registry.Noop{}); return err })
+			if b := receiveBatch(t, requests); b.Origin != n.ID() || b.Epoch != 7 || b.Number != number {
+				t.Errorf("batch %d of epoch 7 is %+v", number, b)
+			}
+			responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Results: []byte{1}}
+			must(t, write())
 		}
-		responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Results: []byte{1}}
-		must(t, write())
-	}
+	})
 }
 
 func TestEachProposalGetsItsOwnResults(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	n.stubs[peerB].respondWith(&peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Index: 9, Results: []byte{1, 2, 3}})
-	first, second := newProposal(t.Context(), "a", "b"), newProposal(t.Context(), "c")
-	n.startBatch(first, second)
-	for p, want := range map[*proposal][]registry.Result{first: {1, 2}, second: {3}} {
-		testutil.Receive(t, p.done, "the results")
-		if p.err != nil || p.index != 9 || !slices.Equal(p.results, want) {
-			t.Errorf("%v got %v at %d and %v, want %v at 9", p.commands, p.results, p.index, p.err, want)
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		n.stubs[peerB].respondWith(&peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Index: 9, Results: []byte{1, 2, 3}})
+		first, second := newProposal(t.Context(), "a", "b"), newProposal(t.Context(), "c")
+		n.startBatch(first, second)
+		for p, want := range map[*proposal][]registry.Result{first: {1, 2}, second: {3}} {
+			testutil.Receive(t, p.done, "the results")
+			if p.err != nil || p.index != 9 || !slices.Equal(p.results, want) {
+				t.Errorf("%v got %v at %d and %v, want %v at 9", p.commands, p.results, p.index, p.err, want)
+			}
 		}
-	}
+	})
 }
 
 func TestResultOfAnotherProcessStopsThePeer(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	for _, resp := range []*peerpb.ForwardResponse{{Stale: true, Results: []byte{1}}, {Results: []byte{1, 1}}, {}} {
-		resp.Code = peerpb.Code_CODE_OK
-		n.stubs[peerB].respondWith(resp)
-		p := newProposal(t.Context(), "orders")
-		n.startBatch(p)
-		testutil.Receive(t, p.done, "the result")
-		if fatal := n.fatalError(); fatal == nil || !errors.Is(p.err, ErrStopped) {
-			t.Errorf("after {%v}, the caller got %v and OnFatal got %v", resp, p.err, fatal)
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		for _, resp := range []*peerpb.ForwardResponse{{Stale: true, Results: []byte{1}}, {Results: []byte{1, 1}}, {}} {
+			resp.Code = peerpb.Code_CODE_OK
+			n.stubs[peerB].respondWith(resp)
+			p := newProposal(t.Context(), "orders")
+			n.startBatch(p)
+			testutil.Receive(t, p.done, "the result")
+			if fatal := n.fatalError(); fatal == nil || !errors.Is(p.err, ErrStopped) {
+				t.Errorf("after {%v}, the caller got %v and OnFatal got %v", resp, p.err, fatal)
+			}
 		}
-	}
+	})
 }
 
 func TestPeerDoesNotServeWhileItsBatchIsOverdue(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	n.timeouts.commit = 0
-	requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
-	n.startBatch(newProposal(t.Context(), "orders"))
-	receiveBatch(t, requests)
-	waitUntil(t, "the peer stops serving", func() bool { return errors.Is(n.Serving(), errCommitTimeout) })
-	responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Results: []byte{1}}
-	testutil.Eventually(t, n.Serving)
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		n.timeouts.commit = 0
+		requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
+		n.startBatch(newProposal(t.Context(), "orders"))
+		receiveBatch(t, requests)
+		waitUntil(t, "the peer stops serving", func() bool { return errors.Is(n.Serving(), errCommitTimeout) })
+		responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Results: []byte{1}}
+		testutil.Eventually(t, n.Serving)
+	})
 }
 
 // In a batch, such a proposal would fail the others too.
 func TestUnacceptableProposalIsNotQueued(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 1, 0)
-	n.start(n.index.run)
-	for name, commands := range map[string][]registry.Command{
-		"too many commands": slices.Repeat([]registry.Command{registry.Noop{}}, MaxProposalCommands+1),
-		"an invalid name":   {registry.Noop{}, registry.CreateTopic{Topic: "not valid"}},
-	} {
-		if _, _, err := n.Propose(testContext(t), commands...); err == nil || errors.Is(err, ErrNoQuorum) {
-			t.Errorf("with %s, Propose() = %v", name, err)
+	inBubble(t, func(t *testing.T) {
+		n := newIdleLeader(t, 1, 0)
+		n.start(n.index.run)
+		for name, commands := range map[string][]registry.Command{
+			"too many commands": slices.Repeat([]registry.Command{registry.Noop{}}, MaxProposalCommands+1),
+			"an invalid name":   {registry.Noop{}, registry.CreateTopic{Topic: "not valid"}},
+		} {
+			if _, _, err := n.Propose(testContext(t), commands...); err == nil || errors.Is(err, ErrNoQuorum) {
+				t.Errorf("with %s, Propose() = %v", name, err)
+			}
 		}
-	}
+	})
 }
 
 // NOT_LEADER would let the origin change a batch that the next leader may still commit.
 func TestAppendedBatchWithoutAResultHasAnUnknownOutcome(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 3, 0)
-	n.replicating.pause(t)
-	req, last := &peerpb.ForwardRequest{Batch: encodeCommand(t, n.ID(), 1, registry.Noop{})}, n.raft.LastIndex()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	canceled := inBackground(t, func() peerpb.Code { return n.appendBatch(ctx, req).Code })
-	deposed := inBackground(t, func() peerpb.Code { return n.appendBatch(t.Context(), req).Code })
-	idempotent := inBackground(t, func() error { return n.appendIdempotent(t.Context(), registry.Noop{}) })
-	waitUntil(t, "the batches are in the log", func() bool { return n.raft.LastIndex() == last+3 })
+	inBubble(t, func(t *testing.T) {
+		n := newIdleLeader(t, 3, 0)
+		n.replicating.pause(t)
+		req, last := &peerpb.ForwardRequest{Batch: encodeCommand(t, n.ID(), 1, registry.Noop{})}, n.raft.LastIndex()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		canceled := inBackground(t, func() peerpb.Code { return n.appendBatch(ctx, req).Code })
+		deposed := inBackground(t, func() peerpb.Code { return n.appendBatch(t.Context(), req).Code })
+		idempotent := inBackground(t, func() error { return n.appendIdempotent(t.Context(), registry.Noop{}) })
+		waitUntil(t, "the batches are in the log", func() bool { return n.raft.LastIndex() == last+3 })
 
-	cancel()
-	if code := canceled(); code != peerpb.Code_CODE_UNAVAILABLE {
-		t.Errorf("a canceled request got %v", code)
-	}
-	n.followLeader(peerB, 3)
-	if code := deposed(); code != peerpb.Code_CODE_UNAVAILABLE {
-		t.Errorf("a deposed leader responded with %v", code)
-	}
-	if idempotent() == nil {
-		t.Error("a deposed leader takes its own command for committed")
-	}
+		cancel()
+		if code := canceled(); code != peerpb.Code_CODE_UNAVAILABLE {
+			t.Errorf("a canceled request got %v", code)
+		}
+		n.followLeader(peerB, 3)
+		if code := deposed(); code != peerpb.Code_CODE_UNAVAILABLE {
+			t.Errorf("a deposed leader responded with %v", code)
+		}
+		if idempotent() == nil {
+			t.Error("a deposed leader takes its own command for committed")
+		}
+	})
 }
 
 func TestLeaderRepeatsTheResultOfADuplicateAndFlagsAnOlderBatch(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 3, 0)
-	forward := func(number uint64) *peerpb.ForwardResponse {
-		data := encodeCommand(t, peerB, number, registry.CreateTopic{Topic: "orders"})
-		resp := &peerpb.ForwardResponse{}
-		must(t, n.stubs[peerB].call(&peerpb.ForwardRequest{Batch: data}, resp))
-		return resp
-	}
-	if first, second := forward(2), forward(2); first.Index == 0 || !proto.Equal(first, second) {
-		t.Errorf("the responses are {%v} and {%v}", first, second)
-	}
-	if older := forward(1); !older.Stale {
-		t.Errorf("an older batch got {%v}", older)
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleLeader(t, 3, 0)
+		forward := func(number uint64) *peerpb.ForwardResponse {
+			data := encodeCommand(t, peerB, number, registry.CreateTopic{Topic: "orders"})
+			resp := &peerpb.ForwardResponse{}
+			must(t, n.stubs[peerB].call(&peerpb.ForwardRequest{Batch: data}, resp))
+			return resp
+		}
+		if first, second := forward(2), forward(2); first.Index == 0 || !proto.Equal(first, second) {
+			t.Errorf("the responses are {%v} and {%v}", first, second)
+		}
+		if older := forward(1); !older.Stale {
+			t.Errorf("an older batch got {%v}", older)
+		}
+	})
 }

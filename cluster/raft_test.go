@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -51,9 +52,8 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 	t.Parallel()
 	for name, alone := range map[string]int{"log ends before the snapshot": 20, "log ends behind it": 2000} {
 		restarts := alone > 1000 // raft cannot go on then
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			peers := startCluster(t, 3, func(c *cluster.Config) {
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			peers := startCluster(t, nw, 3, func(c *cluster.Config) {
 				c.Snapshots = cluster.SnapshotConfig{Threshold: 50, TrailingLogs: 1, Interval: 20 * time.Millisecond}
 			})
 			leader, followers := leaderOf(t, peers)

@@ -46,50 +46,52 @@ func TestBarrierBackoff(t *testing.T) {
 }
 
 func TestReadsAndBackupsWaitUntilTheReadIndexIsApplied(t *testing.T) {
-	t.Parallel()
-	n := newIdleNode(t, 3, 0)
-	n.followLeader(peerB, 2)
-	n.start(n.index.run)
-	n.passStartCheck()
-	n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat})
-	n.stubs[peerB].respondWith(readIndexResponse(3))
-	if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {
-		t.Errorf("one entry behind, ReadBarrier() = %v", err)
-	}
-	if _, err := n.Await(t.Context(), Stale); !errors.Is(err, ErrNotReady) {
-		t.Errorf("before the first barrier, a stale read returned %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleNode(t, 3, 0)
+		n.followLeader(peerB, 2)
+		n.start(n.index.run)
+		n.passStartCheck()
+		n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat})
+		n.stubs[peerB].respondWith(readIndexResponse(3))
+		if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("one entry behind, ReadBarrier() = %v", err)
+		}
+		if _, err := n.Await(t.Context(), Stale); !errors.Is(err, ErrNotReady) {
+			t.Errorf("before the first barrier, a stale read returned %v", err)
+		}
 
-	n.applyAt(3, registry.Noop{})
-	if info, err := n.Await(testContext(t), Linearizable); err != nil || info.Index != 3 || info.Stale {
-		t.Errorf("Await() = %+v, %v", info, err)
-	}
+		n.applyAt(3, registry.Noop{})
+		if info, err := n.Await(testContext(t), Linearizable); err != nil || info.Index != 3 || info.Stale {
+			t.Errorf("Await() = %+v, %v", info, err)
+		}
 
-	n.stubs[peerB].respondWith(readIndexResponse(4))
-	if _, err := n.Await(shortContext(t), Linearizable); !errors.Is(err, ErrNoQuorum) {
-		t.Errorf("one entry behind, Await() = %v", err)
-	}
-	if _, _, err := n.Save(shortContext(t), Linearizable); !errors.Is(err, ErrNoQuorum) {
-		t.Errorf("one entry behind, Save() = %v", err)
-	}
-	n.diskFull.set(errDiskFull, 0)
-	if _, err := n.Await(shortContext(t), Linearizable); !errors.Is(err, errDiskFull) {
-		t.Errorf("with a full disk, Await() = %v", err)
-	}
+		n.stubs[peerB].respondWith(readIndexResponse(4))
+		if _, err := n.Await(shortContext(t), Linearizable); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("one entry behind, Await() = %v", err)
+		}
+		if _, _, err := n.Save(shortContext(t), Linearizable); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("one entry behind, Save() = %v", err)
+		}
+		n.diskFull.set(errDiskFull, 0)
+		if _, err := n.Await(shortContext(t), Linearizable); !errors.Is(err, errDiskFull) {
+			t.Errorf("with a full disk, Await() = %v", err)
+		}
+	})
 }
 
 func TestStalenessCountsFromTheStartOfTheBarrier(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	requests, responses := intercept[*peerpb.ReadIndexRequest](n.stubs[peerB])
-	n.start(n.index.run)
-	barrier := inBackground(t, func() error { _, err := n.ReadBarrier(t.Context()); return err })
-	testutil.Receive(t, requests, "a request")
-	sampled := time.Now()
-	responses <- readIndexResponse(1)
-	must(t, barrier())
-	age := time.Since(sampled)
-	if info, err := n.Await(t.Context(), Stale); err != nil || !info.Stale || info.StaleFor < age {
-		t.Errorf("Await() = %+v, %v, want an age of at least %v", info, err, age)
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		requests, responses := intercept[*peerpb.ReadIndexRequest](n.stubs[peerB])
+		n.start(n.index.run)
+		barrier := inBackground(t, func() error { _, err := n.ReadBarrier(t.Context()); return err })
+		testutil.Receive(t, requests, "a request")
+		sampled := time.Now()
+		responses <- readIndexResponse(1)
+		must(t, barrier())
+		age := time.Since(sampled)
+		if info, err := n.Await(t.Context(), Stale); err != nil || !info.Stale || info.StaleFor < age {
+			t.Errorf("Await() = %+v, %v, want an age of at least %v", info, err, age)
+		}
+	})
 }

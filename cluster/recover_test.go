@@ -12,6 +12,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -25,9 +26,8 @@ func TestRecover(t *testing.T) {
 	for name, snapshots := range map[string]cluster.SnapshotConfig{
 		"log alone": {}, "snapshots": {Threshold: 8, TrailingLogs: 4, Interval: 20e6},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			peers := startCluster(t, 3, func(c *cluster.Config) { c.Snapshots = snapshots })
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			peers := startCluster(t, nw, 3, func(c *cluster.Config) { c.Snapshots = snapshots })
 			_, followers := leaderOf(t, peers)
 			left, old := followers[0], followers[1]
 			for i := range 40 {
@@ -69,7 +69,7 @@ func TestRecover(t *testing.T) {
 				t.Errorf("topics %v, want %v", topics, want)
 			}
 			left.propose(registry.CreateTopic{Topic: "after"})
-			fresh := startPeer(t, "fresh", func(c *cluster.Config) { c.Join = []string{left.GossipAddr()} })
+			fresh := startPeer(t, nw, "fresh", func(c *cluster.Config) { c.Join = []string{left.GossipAddr()} })
 			fresh.waitReady()
 			if topics, _ := fresh.topics(); len(topics) != len(want)+1 {
 				t.Errorf("the one that joined has %d topics", len(topics))
@@ -136,32 +136,33 @@ func rebuild(t *testing.T, path string) (topics []string) {
 }
 
 func TestExamineRefuses(t *testing.T) {
-	t.Parallel()
-	empty := t.TempDir()
-	if _, err := offline.Examine(empty); !errors.Is(err, datadir.ErrIdentityMissing) {
-		t.Errorf("an empty directory: %v", err)
-	}
-	if _, err := offline.Examine(empty + "/nothing"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("nothing: %v", err)
-	}
-	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v %v", left, err)
-	}
-	p := startPeer(t, "solo", nil)
-	p.waitReady()
-	p.stop()
-	log := p.path + "/raft/raft.db"
-	content, err := os.ReadFile(log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(log, content[:len(content)/2], 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := offline.Examine(p.path); !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), log) {
-		t.Errorf("half a log: %v", err)
-	}
-	if _, err := offline.Recover(p.path); !errors.Is(err, store.ErrDamaged) {
-		t.Errorf("recover from half a log: %v", err)
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		empty := t.TempDir()
+		if _, err := offline.Examine(empty); !errors.Is(err, datadir.ErrIdentityMissing) {
+			t.Errorf("an empty directory: %v", err)
+		}
+		if _, err := offline.Examine(empty + "/nothing"); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("nothing: %v", err)
+		}
+		if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
+			t.Errorf("left behind: %v %v", left, err)
+		}
+		p := startPeer(t, nw, "solo", nil)
+		p.waitReady()
+		p.stop()
+		log := p.path + "/raft/raft.db"
+		content, err := os.ReadFile(log)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(log, content[:len(content)/2], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := offline.Examine(p.path); !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), log) {
+			t.Errorf("half a log: %v", err)
+		}
+		if _, err := offline.Recover(p.path); !errors.Is(err, store.ErrDamaged) {
+			t.Errorf("recover from half a log: %v", err)
+		}
+	})
 }

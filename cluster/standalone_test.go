@@ -10,6 +10,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -28,84 +29,87 @@ func (p *testPeer) awaitRefusal() {
 }
 
 func TestStandalonePeerRefusesJoiners(t *testing.T) {
-	t.Parallel()
-	first := startPeer(t, "first", standalone)
-	first.waitReady()
-	for _, change := range []func(*cluster.Config){
-		func(*cluster.Config) {},
-		func(cfg *cluster.Config) { cfg.Name = "first" },
-		func(cfg *cluster.Config) { cfg.BootstrapExpect = 2 },
-		func(cfg *cluster.Config) {
-			cfg.GossipKeys = secretstest.Keys(secretstest.GossipKey())
-		},
-	} {
-		joiner := startPeer(t, "second", func(cfg *cluster.Config) {
-			cfg.Join = []string{first.GossipAddr()}
-			change(cfg)
-		})
-		joiner.awaitRefusal()
-		if s := first.status(); len(s.Peers) != 1 || !strings.HasPrefix(s.Sentence, "Healthy") {
-			t.Errorf("the standalone peer lists %d peers, and says: %s", len(s.Peers), s.Sentence)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		first := startPeer(t, nw, "first", standalone)
+		first.waitReady()
+		for _, change := range []func(*cluster.Config){
+			func(*cluster.Config) {},
+			func(cfg *cluster.Config) { cfg.Name = "first" },
+			func(cfg *cluster.Config) { cfg.BootstrapExpect = 2 },
+			func(cfg *cluster.Config) {
+				cfg.GossipKeys = secretstest.Keys(secretstest.GossipKey())
+			},
+		} {
+			joiner := startPeer(t, nw, "second", func(cfg *cluster.Config) {
+				cfg.Join = []string{first.GossipAddr()}
+				change(cfg)
+			})
+			joiner.awaitRefusal()
+			if s := first.status(); len(s.Peers) != 1 || !strings.HasPrefix(s.Sentence, "Healthy") {
+				t.Errorf("the standalone peer lists %d peers, and says: %s", len(s.Peers), s.Sentence)
+			}
+			joiner.stop()
 		}
-		joiner.stop()
-	}
+	})
 }
 
 func TestStandalonePeerRefusesCallsWithoutGossip(t *testing.T) {
-	t.Parallel()
-	p := startPeer(t, "first", standalone)
-	p.waitReady()
-	for name, caller := range map[string]transport.Config{
-		"new peer":  {Node: "second-00000000", ClusterID: func() string { return "" }},
-		"same ID":   {Node: p.ID(), Epoch: p.Epoch(), ClusterID: p.ClusterID},
-		"nonmember": {Node: "second-00000000", ClusterID: p.ClusterID},
-	} {
-		caller.Address, caller.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler)
-		caller.Resolve = func(registry.NodeID) (string, bool) { return p.PeerAddr(), true }
-		network := transport.New(caller)
-		if err := network.Open(); err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		p := startPeer(t, nw, "first", standalone)
+		p.waitReady()
+		for name, caller := range map[string]transport.Config{
+			"new peer":  {Node: "second-00000000", ClusterID: func() string { return "" }},
+			"same ID":   {Node: p.ID(), Epoch: p.Epoch(), ClusterID: p.ClusterID},
+			"nonmember": {Node: "second-00000000", ClusterID: p.ClusterID},
+		} {
+			caller.Address, caller.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler)
+			caller.Resolve = func(registry.NodeID) (string, bool) { return p.PeerAddr(), true }
+			network := transport.New(caller)
+			if err := network.Open(); err != nil {
+				t.Fatal(err)
+			}
+			err := network.Call(asked(t), p.ID(), &peerpb.StatusRequest{}, &peerpb.StatusResponse{})
+			if !transport.RefusedFor(err, transport.ErrClosed) {
+				t.Errorf("%s: got %v, want a refusal", name, err)
+			}
+			if err := network.Close(); err != nil {
+				t.Error(err)
+			}
 		}
-		err := network.Call(asked(t), p.ID(), &peerpb.StatusRequest{}, &peerpb.StatusResponse{})
-		if !transport.RefusedFor(err, transport.ErrClosed) {
-			t.Errorf("%s: got %v, want a refusal", name, err)
-		}
-		if err := network.Close(); err != nil {
-			t.Error(err)
-		}
-	}
+	})
 }
 
 func TestStandalonePeerKeepsItsMembersUntilTheyAreRemoved(t *testing.T) {
-	t.Parallel()
-	first := startPeer(t, "first", func(cfg *cluster.Config) { cfg.GossipAddress = testutil.FreeAddress(t) })
-	first.waitReady()
-	fatal := make(chan error, 16)
-	second := startPeer(t, "second", func(cfg *cluster.Config) {
-		cfg.Join = []string{first.GossipAddr()}
-		cfg.OnFatal = func(err error) { fatal <- err }
-	})
-	second.waitReady()
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		first := startPeer(t, nw, "first", func(cfg *cluster.Config) { cfg.GossipAddress = testutil.FreeAddress(t) })
+		first.waitReady()
+		fatal := make(chan error, 16)
+		second := startPeer(t, nw, "second", func(cfg *cluster.Config) {
+			cfg.Join = []string{first.GossipAddr()}
+			cfg.OnFatal = func(err error) { fatal <- err }
+		})
+		second.waitReady()
 
-	first.stop()
-	standalone(&first.cfg)
-	first.start()
-	second.propose(registry.CreateTopic{Topic: "orders"})
-	if topics, _ := first.topics(); len(topics) != 1 {
-		t.Fatalf("the first peer has the topics %v", topics)
-	}
-
-	if _, err := first.RemovePeer(asked(t), "second", cluster.RemoveHow{}); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, func() error {
-		if len(fatal) == 0 {
-			return errors.New("the removed peer still runs")
+		first.stop()
+		standalone(&first.cfg)
+		first.start()
+		second.propose(registry.CreateTopic{Topic: "orders"})
+		if topics, _ := first.topics(); len(topics) != 1 {
+			t.Fatalf("the first peer has the topics %v", topics)
 		}
-		return nil
+
+		if _, err := first.RemovePeer(asked(t), "second", cluster.RemoveHow{}); err != nil {
+			t.Fatal(err)
+		}
+		testutil.Eventually(t, func() error {
+			if len(fatal) == 0 {
+				return errors.New("the removed peer still runs")
+			}
+			return nil
+		})
+		if err := <-fatal; !errors.Is(err, cluster.ErrRemoved) {
+			t.Errorf("the removed peer stops with %v", err)
+		}
+		startPeer(t, nw, "third", func(cfg *cluster.Config) { cfg.Join = []string{first.GossipAddr()} }).awaitRefusal()
 	})
-	if err := <-fatal; !errors.Is(err, cluster.ErrRemoved) {
-		t.Errorf("the removed peer stops with %v", err)
-	}
-	startPeer(t, "third", func(cfg *cluster.Config) { cfg.Join = []string{first.GossipAddr()} }).awaitRefusal()
 }

@@ -11,14 +11,15 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // startFixedCluster starts peers that keep their addresses, so that they find each other after all have stopped.
-func startFixedCluster(t *testing.T, size int) []*testPeer {
+func startFixedCluster(t *testing.T, nw *memnet.Network, size int) []*testPeer {
 	t.Helper()
-	peers := startCluster(t, size, func(c *cluster.Config) {
+	peers := startCluster(t, nw, size, func(c *cluster.Config) {
 		c.PeerAddress, c.GossipAddress = testutil.FreeAddress(t), testutil.FreeAddress(t)
 		c.Snapshots = cluster.SnapshotConfig{Threshold: 1, Interval: 10 * time.Millisecond}
 	})
@@ -83,9 +84,11 @@ func (p *testPeer) expectFatal() <-chan error {
 
 // revertMajority returns with two peers that run on older copies of their disks, and a stopped third one whose snapshot
 // has the topics that they have lost. They have also lost that many leadership transfers, each of which began a term.
-func revertMajority(t *testing.T, lostTopics, lostTransfers int) (reverted []*testPeer, third *testPeer) {
+func revertMajority(
+	t *testing.T, nw *memnet.Network, lostTopics, lostTransfers int,
+) (reverted []*testPeer, third *testPeer) {
 	t.Helper()
-	peers := startFixedCluster(t, 3)
+	peers := startFixedCluster(t, nw, 3)
 	reverted, third = peers[:2], peers[2]
 	stopAll(peers...)
 	for _, p := range reverted {
@@ -126,9 +129,8 @@ func TestPeerWithAnotherHistoryExitsWithoutServing(t *testing.T) {
 		"the others have gone on":                    {newTopics: 40},
 		"the others have gone on in an earlier term": {newTopics: 40, lostTransfers: 2},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			reverted, third := revertMajority(t, 20, test.lostTransfers)
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			reverted, third := revertMajority(t, nw, 20, test.lostTransfers)
 			reverted[0].createTopics("new", test.newTopics)
 			fatal := third.expectFatal()
 			third.start()
@@ -160,60 +162,63 @@ func TestPeerWithAnotherHistoryExitsWithoutServing(t *testing.T) {
 
 // A peer is behind or level with the others in these situations, which come closest to those of the previous test.
 func TestPeerWithTheSameHistoryServes(t *testing.T) {
-	t.Parallel()
-	peers := startFixedCluster(t, 3)
-	for round, missed := range []int{0, 40} { // The second is more than the recent hashes cover.
-		peers[2].createTopics(fmt.Sprint("before", round), 3)
-		stopAll(peers...)
-		startAll(peers[:2]...)
-		peers[0].createTopics(fmt.Sprint("missed", round), missed)
-		startAll(peers[2])
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers := startFixedCluster(t, nw, 3)
+		for round, missed := range []int{0, 40} { // The second is more than the recent hashes cover.
+			peers[2].createTopics(fmt.Sprint("before", round), 3)
+			stopAll(peers...)
+			startAll(peers[:2]...)
+			peers[0].createTopics(fmt.Sprint("missed", round), missed)
+			startAll(peers[2])
+		}
+	})
 }
 
 func TestOldClusterDoesNotReturnAfterARecovery(t *testing.T) {
-	t.Parallel()
-	peers := startFixedCluster(t, 3)
-	stopAll(peers...)
-	if _, err := offline.Recover(peers[0].path); err != nil {
-		t.Fatal(err)
-	}
-	startAll(peers[0])
-	for _, p := range peers[1:] {
-		if err := p.open(); !errors.Is(err, cluster.ErrSuperseded) {
-			t.Errorf("%s starts with %v", p.cfg.Name, err)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers := startFixedCluster(t, nw, 3)
+		stopAll(peers...)
+		if _, err := offline.Recover(peers[0].path); err != nil {
+			t.Fatal(err)
 		}
-		p.stop()
-	}
+		startAll(peers[0])
+		for _, p := range peers[1:] {
+			if err := p.open(); !errors.Is(err, cluster.ErrSuperseded) {
+				t.Errorf("%s starts with %v", p.cfg.Name, err)
+			}
+			p.stop()
+		}
 
-	// The advice promises that the old cluster starts again once the recovered peer has stopped.
-	peers[0].stop()
-	startAll(peers[1:]...)
+		// The advice promises that the old cluster starts again once the recovered peer has stopped.
+		peers[0].stop()
+		startAll(peers[1:]...)
+	})
 }
 
 func TestClusterInUseSurvivesAMistakenRecovery(t *testing.T) {
-	t.Parallel()
-	peers := startFixedCluster(t, 3)
-	peers[0].stop()
-	if _, err := offline.Recover(peers[0].path); err != nil {
-		t.Fatal(err)
-	}
-	startAll(peers[0])
-	for _, p := range peers[1:] {
-		p.stop()
-		startAll(p)
-	}
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers := startFixedCluster(t, nw, 3)
+		peers[0].stop()
+		if _, err := offline.Recover(peers[0].path); err != nil {
+			t.Fatal(err)
+		}
+		startAll(peers[0])
+		for _, p := range peers[1:] {
+			p.stop()
+			startAll(p)
+		}
 
-	// No peer can vouch for the cluster if all restart together, so each must remember that it has gone on.
-	for _, p := range peers[1:] {
-		testutil.Eventually(t, func() error {
-			stored, err := p.dir.LoadAddresses()
-			if err == nil && stored[peers[0].ID()].Epoch > 0 {
-				err = fmt.Errorf("%s has not noticed the recovery", p.cfg.Name)
-			}
-			return err
-		})
-	}
-	stopAll(peers[1:]...)
-	startAll(peers[1:]...)
+		// No peer can vouch for the cluster if all restart together, so each must remember that it has gone on.
+		for _, p := range peers[1:] {
+			testutil.Eventually(t, func() error {
+				stored, err := p.dir.LoadAddresses()
+				if err == nil && stored[peers[0].ID()].Epoch > 0 {
+					err = fmt.Errorf("%s has not noticed the recovery", p.cfg.Name)
+				}
+				return err
+			})
+		}
+		stopAll(peers[1:]...)
+		startAll(peers[1:]...)
+	})
 }

@@ -7,30 +7,32 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // With the default timing, the leader's read round and its status requests time out on such links.
 func TestRaftTimingCoversSlowLinks(t *testing.T) {
-	t.Parallel()
-	peers, firewalls := startFirewalledCluster(t, 3, func(p *testPeer) { p.cfg.RaftTiming = 3 })
-	leader, followers := leaderOf(t, peers)
-	leader.propose(registry.CreateTopic{Topic: "orders"})
-	leader.waitFormat()
-	for _, follower := range followers {
-		firewalls[follower.cfg.Name].delay.Store(int64(600 * time.Millisecond))
-	}
-
-	if topics, _ := leader.topics(); !slices.Equal(topics, []string{"orders"}) {
-		t.Errorf("topics = %v", topics)
-	}
-	// Load may delay a response further, but with a timeout below the link's delay no attempt can succeed.
-	testutil.Eventually(t, func() error {
-		removal, err := leader.RemovePeer(asked(t), followers[0].cfg.Name, cluster.RemoveHow{DryRun: true})
-		if err == nil && removal.Before.Up != 3 {
-			err = fmt.Errorf("RemovePeer() = %+v, want three peers up", removal)
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers, firewalls := startFirewalledCluster(t, nw, 3, func(p *testPeer) { p.cfg.RaftTiming = 3 })
+		leader, followers := leaderOf(t, peers)
+		leader.propose(registry.CreateTopic{Topic: "orders"})
+		leader.waitFormat()
+		for _, follower := range followers {
+			firewalls[follower.cfg.Name].delay.Store(int64(600 * time.Millisecond))
 		}
-		return err
+
+		if topics, _ := leader.topics(); !slices.Equal(topics, []string{"orders"}) {
+			t.Errorf("topics = %v", topics)
+		}
+		// Load may delay a response further, but with a timeout below the link's delay no attempt can succeed.
+		testutil.Eventually(t, func() error {
+			removal, err := leader.RemovePeer(asked(t), followers[0].cfg.Name, cluster.RemoveHow{DryRun: true})
+			if err == nil && removal.Before.Up != 3 {
+				err = fmt.Errorf("RemovePeer() = %+v, want three peers up", removal)
+			}
+			return err
+		})
 	})
 }

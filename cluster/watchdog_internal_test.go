@@ -105,7 +105,7 @@ func TestWatchdogNoticesEachKindOfStall(t *testing.T) {
 			receiveBatch(n.t, requests)
 		},
 	} {
-		t.Run(problem, func(t *testing.T) {
+		runInBubble(t, problem, func(t *testing.T) {
 			n := newIdleLeader(t, 3, 0)
 			n.signals = n.signals[1:] // The first one pings Raft, which takes longer than these checks.
 			stall(n)
@@ -124,60 +124,63 @@ func TestWatchdogNoticesEachKindOfStall(t *testing.T) {
 
 // A peer that exited would replay the same entries at every start.
 func TestWatchdogSparesALongTransactionThatMakesProgress(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 3, 0)
-	state, err := fsm.New(fsm.Config{
-		Dir: t.TempDir(), OnFatal: func(err error) { t.Error(err) },
-		OnChange: func(uint64, registry.Command) { n.watchdog.check() },
+	inBubble(t, func(t *testing.T) {
+		n := newIdleLeader(t, 3, 0)
+		state, err := fsm.New(fsm.Config{
+			Dir: t.TempDir(), OnFatal: func(err error) { t.Error(err) },
+			OnChange: func(uint64, registry.Command) { n.watchdog.check() },
+		})
+		must(t, err)
+		defer state.Close()
+		n.signals = progressSignals(n.ctx, n.raft, state, n.net, n.proposer)[1:] // The first one pings Raft.
+		var logs []*raft.Log
+		for i := range uint64(2 * fatalChecks) {
+			data := encodeCommand(t, peerB, i+1, registry.CreateTopic{Topic: fmt.Sprint("t", i)})
+			logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Data: data})
+		}
+		state.ApplyBatch(logs)
+		if got := state.Transactions(); got != 2 {
+			t.Errorf("the entries took %d transactions, want one", got/2)
+		}
+		if err := n.fatalError(); err != nil || n.net.Silenced() {
+			t.Errorf("OnFatal got %v; the peer is silenced: %v", err, n.net.Silenced())
+		}
 	})
-	must(t, err)
-	defer state.Close()
-	n.signals = progressSignals(n.ctx, n.raft, state, n.net, n.proposer)[1:] // The first one pings Raft.
-	var logs []*raft.Log
-	for i := range uint64(2 * fatalChecks) {
-		data := encodeCommand(t, peerB, i+1, registry.CreateTopic{Topic: fmt.Sprint("t", i)})
-		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Data: data})
-	}
-	state.ApplyBatch(logs)
-	if got := state.Transactions(); got != 2 {
-		t.Errorf("the entries took %d transactions, want one", got/2)
-	}
-	if err := n.fatalError(); err != nil || n.net.Silenced() {
-		t.Errorf("OnFatal got %v; the peer is silenced: %v", err, n.net.Silenced())
-	}
 }
 
 func TestLeaderExitsIfATransferHangs(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 3, 0)
-	n.replicating.pause(t)
-	n.raft.LeadershipTransferToServer(raft.ServerID(peerB), raft.ServerAddress(peerB))
-	req := &peerpb.ForwardRequest{Batch: encodeCommand(t, n.ID(), 1, registry.Noop{})}
-	isRejected := func() bool { return n.appendBatch(shortContext(t), req).Code == peerpb.Code_CODE_NOT_LEADER }
-	for range 1 + stuckChecks {
-		waitUntil(t, "the transfer blocks a batch", isRejected)
-		n.watchdog.check()
-	}
-	if err := n.fatalError(); !errors.Is(err, ErrStuck) {
-		t.Errorf("OnFatal got %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleLeader(t, 3, 0)
+		n.replicating.pause(t)
+		n.raft.LeadershipTransferToServer(raft.ServerID(peerB), raft.ServerAddress(peerB))
+		req := &peerpb.ForwardRequest{Batch: encodeCommand(t, n.ID(), 1, registry.Noop{})}
+		isRejected := func() bool { return n.appendBatch(shortContext(t), req).Code == peerpb.Code_CODE_NOT_LEADER }
+		for range 1 + stuckChecks {
+			waitUntil(t, "the transfer blocks a batch", isRejected)
+			n.watchdog.check()
+		}
+		if err := n.fatalError(); !errors.Is(err, ErrStuck) {
+			t.Errorf("OnFatal got %v", err)
+		}
+	})
 }
 
 func TestPeerWithAFullDiskLeavesRaftButDoesNotExit(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	n.signals = []*progressSignal{{sample: func() uint64 { return 1 }}}
-	n.diskFull.set(errDiskFull, 0)
-	for range 1 + fatalChecks {
-		n.watchdog.check()
-	}
-	must(t, n.fatalError())
-	if !n.net.Silenced() {
-		t.Error("the peer still sends Raft's requests")
-	}
-	if n.stubs[peerB].appendEntries(&raft.AppendEntriesRequest{Term: 2}) == nil {
-		t.Error("the peer still accepts Raft's requests")
-	}
+	inBubble(t, func(t *testing.T) {
+		n := newIdleFollower(t)
+		n.signals = []*progressSignal{{sample: func() uint64 { return 1 }}}
+		n.diskFull.set(errDiskFull, 0)
+		for range 1 + fatalChecks {
+			n.watchdog.check()
+		}
+		must(t, n.fatalError())
+		if !n.net.Silenced() {
+			t.Error("the peer still sends Raft's requests")
+		}
+		if n.stubs[peerB].appendEntries(&raft.AppendEntriesRequest{Term: 2}) == nil {
+			t.Error("the peer still accepts Raft's requests")
+		}
+	})
 }
 
 func TestLivenessFailsOnceTheWatchdogHasStopped(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -13,9 +14,8 @@ import (
 func TestFailedPeerKeepsNothingThatNSQDsWithdraw(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"leader", "follower"} {
-		t.Run(role, func(t *testing.T) {
-			t.Parallel()
-			failed, followers := leaderOf(t, startCluster(t, 3))
+		runInBubble(t, role, func(t *testing.T, nw *memnet.Network) {
+			failed, followers := leaderOf(t, startCluster(t, nw, 3))
 			live := followers[0]
 			if role == "follower" {
 				failed = followers[1]
