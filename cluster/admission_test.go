@@ -5,17 +5,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/memnet"
-	"github.com/lookupd/lookupd/internal/testutil"
 )
-
-// freeAddresses returns loopback addresses at which nothing listens yet.
-func freeAddresses(t *testing.T, n int) (addresses []string) {
-	t.Helper()
-	for range n {
-		addresses = append(addresses, testutil.FreeAddress(t))
-	}
-	return addresses
-}
 
 func (p *testPeer) waitJoined(member *testPeer) {
 	p.t.Helper()
@@ -39,12 +29,14 @@ func startCaller(t *testing.T, nw *memnet.Network, address string) *testPeer {
 
 func TestNewPeerIgnoresAClusterThatOnlyContactsIt(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		at := freeAddresses(t, 2)
-		caller := startCaller(t, nw, at[0])
-		p := startPeer(t, nw, "new", func(c *cluster.Config) { c.GossipAddress, c.Join = at[0], at[1:] })
+		caller := startCaller(t, nw, gossipAddress(nw, "new"))
+		p := startPeer(t, nw, "new", func(c *cluster.Config) {
+			fixedPorts(c)
+			c.Join = []string{gossipAddress(nw, "intended")}
+		})
 		p.waitsFor("-join does not lead to it (if this peer belongs there, add " + caller.GossipAddr() + " to -join)")
 
-		p.waitJoined(startPeer(t, nw, "intended", func(c *cluster.Config) { c.GossipAddress = at[1] }))
+		p.waitJoined(startPeer(t, nw, "intended", fixedPorts))
 	})
 }
 
@@ -53,7 +45,7 @@ func TestSeedJoinsTheClusterThatContactsIt(t *testing.T) {
 	t.Parallel()
 	for name, joinsItself := range map[string]bool{"without -join": false, "with itself in -join": true} {
 		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
-			at := freeAddresses(t, 1)
+			at := []string{gossipAddress(nw, "seed")}
 			caller := startCaller(t, nw, at[0])
 			startPeer(t, nw, "seed", func(c *cluster.Config) {
 				c.GossipAddress, c.BootstrapExpect = at[0], 3
@@ -68,7 +60,7 @@ func TestSeedJoinsTheClusterThatContactsIt(t *testing.T) {
 // The seeds name only each other, so their -join never leads to the founder.
 func TestSeedsJoinTheClusterThatTheirPoolCreates(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		seeds := freeAddresses(t, 2)
+		seeds := []string{gossipAddress(nw, "seed1"), gossipAddress(nw, "seed2")}
 		var peers []*testPeer
 		for i, name := range []string{"seed1", "seed2", "a"} {
 			peers = append(peers, startPeer(t, nw, name, func(c *cluster.Config) {
@@ -105,7 +97,7 @@ func TestClusterNameSeparatesOnlyNewPeers(t *testing.T) {
 
 func TestNamedSeedIgnoresAnUnnamedCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		at := freeAddresses(t, 1)
+		at := []string{gossipAddress(nw, "x")}
 		caller := startCaller(t, nw, at[0])
 		staging := func(c *cluster.Config) { c.ClusterName, c.Join, c.BootstrapExpect = "staging", at, 2 }
 		seed := startPeer(t, nw, "x", func(c *cluster.Config) {
@@ -123,16 +115,16 @@ func TestNamedSeedIgnoresAnUnnamedCluster(t *testing.T) {
 func TestReplacementJoinsAlthoughItsSeedIsRetired(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
 		member := startPeer(t, nw, "a", nil)
-		at := freeAddresses(t, 3)
 		start := func(name, join string) *testPeer {
 			return startPeer(t, nw, name, func(c *cluster.Config) {
-				c.PeerAddress, c.GossipAddress, c.Join, c.NonVoter = at[0], at[1], []string{join}, true
+				fixedPorts(c)
+				c.Join, c.NonVoter = []string{join}, true
 			})
 		}
 		lost := start("b", member.GossipAddr())
 		lost.waitJoined(member)
 		lost.stop()
-		start("b", at[2]).waitJoined(member)
+		start("b", gossipAddress(nw, "retired")).waitJoined(member)
 	})
 }
 

@@ -12,7 +12,8 @@ import (
 
 // The two benchmarks report the p50 of registrations that are made one after
 // another on an otherwise idle cluster of three, on the leader and through a
-// follower. raft's CommitTimeout must not be in the way of the second.
+// follower. raft's CommitTimeout must not be in the way of the second. Benchmarks
+// measure real time, so they use real sockets.
 func BenchmarkRegisterOneAfterAnother(b *testing.B) {
 	peers := startCluster(b, kernel, 3)
 	leader, followers := leaderOf(b, peers)

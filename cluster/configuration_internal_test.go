@@ -18,32 +18,22 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// listenAs answers each connection with what answer makes of it.
-func listenAs(t *testing.T, answer func(net.Conn)) (address string) {
+// listenAs passes each connection to a port of the host to handle.
+func listenAs(t *testing.T, host *memnet.Host, handle func(net.Conn)) (address string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
+	l, err := host.Listen(t.Context(), net.ListenConfig{}, host.Addr(0))
+	must(t, err)
 	go func() {
-		defer close(done)
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			answer(c)
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			handle(c)
 		}
 	}()
-	t.Cleanup(func() {
-		_ = l.Close()
-		<-done
-	})
+	t.Cleanup(host.CloseSockets)
 	return l.Addr().String()
 }
 
@@ -69,56 +59,49 @@ func refuseWith(t *testing.T, refusal peerpb.Refusal) func(net.Conn) {
 // A newcomer takes the place of a dead id of its name, and of no other.
 func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 	t.Parallel()
-	const self registry.NodeID = "a-00000001"
-	closed := testutil.FreeAddress(t)
-	var frozen []net.Conn
-	t.Cleanup(func() {
-		for _, c := range frozen {
-			_ = c.Close()
+	memnet.Run(t, func(t *testing.T, nw *memnet.Network) {
+		const self registry.NodeID = "a-00000001"
+		host := nw.Host("b")
+		closed := host.Addr(4162)
+		type test struct {
+			id      registry.NodeID
+			address string
+			gone    bool
 		}
-	})
-	type test struct {
-		id      registry.NodeID
-		address string
-		gone    bool
-	}
-	tests := map[string]test{
-		"nobody listens": {"b-00000001", closed, true},
-		"no address":     {"b-00000001", "", true},
-		"frozen": {
-			"b-00000001", listenAs(t, func(c net.Conn) { frozen = append(frozen, c) }), false,
-		},
-		"this peer, which cannot dial itself": {self, closed, false},
-	}
-	for number, name := range peerpb.Refusal_name {
-		if refusal := peerpb.Refusal(number); refusal != peerpb.Refusal_REFUSAL_NONE {
-			tests[name] = test{
-				"b-00000001", listenAs(t, refuseWith(t, refusal)), refusal == peerpb.Refusal_REFUSAL_WRONG_PEER,
+		tests := map[string]test{
+			"nobody listens":                      {"b-00000001", closed, true},
+			"no address":                          {"b-00000001", "", true},
+			"frozen":                              {"b-00000001", listenAs(t, host, func(net.Conn) {}), false},
+			"this peer, which cannot dial itself": {self, closed, false},
+		}
+		for number, name := range peerpb.Refusal_name {
+			if refusal := peerpb.Refusal(number); refusal != peerpb.Refusal_REFUSAL_NONE {
+				tests[name] = test{
+					"b-00000001", listenAs(t, host, refuseWith(t, refusal)), refusal == peerpb.Refusal_REFUSAL_WRONG_PEER,
+				}
 			}
 		}
-	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+		for name, test := range tests {
 			network := transport.New(transport.Config{
 				Node: self, Epoch: 1, ClusterID: func() string { return "one" },
-				Address: "127.0.0.1:0", Handler: handler{},
+				Stack: nw.Host("a"), Address: ":0", Handler: handler{},
 				Resolve: func(registry.NodeID) (string, bool) { return test.address, test.address != "" },
 				Logger:  slog.New(slog.DiscardHandler),
 			})
 			if err := network.Open(); err != nil {
 				t.Fatal(err)
 			}
-			defer network.Close()
 			c := &configurer{
 				self: &identity{id: self}, net: network,
 				findInGossip: func(registry.NodeID) (membership.Member, bool) { return membership.Member{}, false },
 			}
 			neverSeen := func(context.Context, registry.NodeID) bool { return false }
 			if err := c.checkGone(t.Context(), test.id, neverSeen); (err == nil) != test.gone {
-				t.Errorf("gone: %v, want %v", err, test.gone)
+				t.Errorf("%s: checkGone() = %v, want gone: %v", name, err, test.gone)
 			}
-		})
-	}
+			must(t, network.Close())
+		}
+	})
 }
 
 // What other peers tell of their contacts keeps a peer in its place that only the leader cannot reach.

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"runtime"
 	"slices"
 	"strings"
@@ -93,20 +94,21 @@ func meta(id string, expect int) string {
 // sendUDP sends datagrams to a peer's gossip port.
 func sendUDP(t *testing.T, p *testPeer, messages ...[]byte) {
 	t.Helper()
-	c, err := net.Dial("udp", p.GossipAddr())
+	to := netip.MustParseAddrPort(p.GossipAddr())
+	c, err := p.cfg.Stack.ListenPacket(netip.AddrPortFrom(to.Addr(), 0).String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	for _, m := range messages {
-		_, _ = c.Write(m) // what the kernel drops does no harm either
+		_, _ = c.WriteTo(m, net.UDPAddrFromAddrPort(to)) // A dropped packet does no harm either.
 	}
 }
 
 // sendTCP sends to a peer's gossip port until the peer closes.
 func sendTCP(t *testing.T, p *testPeer, message []byte) {
 	t.Helper()
-	c, err := net.Dial("tcp", p.GossipAddr())
+	c, err := p.cfg.Stack.Dial(t.Context(), net.Dialer{}, "tcp", p.GossipAddr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +125,8 @@ func sendTCP(t *testing.T, p *testPeer, message []byte) {
 }
 
 // TestBadGossip: nothing that arrives on the gossip port stops a peer or takes
-// memory for what was only announced.
+// memory for what was only announced. It samples the heap while the peer decodes, which takes no
+// virtual time, so it runs alone and on real sockets.
 func TestBadGossip(t *testing.T) {
 	var log lockedBuffer
 	p := startPeer(t, kernel, "a", func(c *cluster.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
@@ -250,32 +253,32 @@ func TestGossipOfManyMembers(t *testing.T) {
 	})
 }
 
-// TestGossipCannotHurtRaft: whatever gossip says or costs, the cluster serves.
-func TestGossipCannotHurtRaft(t *testing.T) {
-	t.Parallel()
-	peers := startCluster(t, kernel, 3)
-	serves := func(t *testing.T, topic string) {
-		t.Helper()
-		testutil.Eventually(t, func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			defer cancel()
-			if _, _, err := peers[0].Propose(ctx, registry.CreateTopic{Topic: topic}); err != nil {
-				return err
+// serves waits until a write reaches all peers.
+func serves(t *testing.T, peers []*testPeer, topic string) {
+	t.Helper()
+	testutil.Eventually(t, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		if _, _, err := peers[0].Propose(ctx, registry.CreateTopic{Topic: topic}); err != nil {
+			return err
+		}
+		for _, p := range peers {
+			var topics []string
+			_, err := p.Read(ctx, cluster.Linearizable, func(v *store.View) error {
+				topics = v.Topics()
+				return nil
+			})
+			if err != nil || !slices.Contains(topics, topic) {
+				return fmt.Errorf("%s has %v, %v", p.cfg.Name, topics, err)
 			}
-			for _, p := range peers {
-				var topics []string
-				_, err := p.Read(ctx, cluster.Linearizable, func(v *store.View) error {
-					topics = v.Topics()
-					return nil
-				})
-				if err != nil || !slices.Contains(topics, topic) {
-					return fmt.Errorf("%s has %v, %v", p.cfg.Name, topics, err)
-				}
-			}
-			return nil
-		})
-	}
-	t.Run("G6 our names from elsewhere", func(t *testing.T) {
+		}
+		return nil
+	})
+}
+
+func TestForgedGossipCannotHurtRaft(t *testing.T) {
+	inBubble(t, func(t *testing.T, nw *memnet.Network) {
+		peers := startCluster(t, nw, 3)
 		for _, victim := range peers {
 			id := string(victim.ID())
 			name := fmt.Sprintf("%s.%d", id, victim.Epoch())
@@ -284,39 +287,46 @@ func TestGossipCannotHurtRaft(t *testing.T) {
 				sendUDP(t, p, alive(name, told, 9, version))
 			}
 		}
-		serves(t, "forged")
-	})
-	t.Run("G7 a flood of garbage", func(t *testing.T) {
-		stop, flooded := make(chan struct{}), make(chan struct{})
-		go func() {
-			defer close(flooded)
-			c, err := net.Dial("udp", peers[0].GossipAddr())
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer c.Close()
-			random := rand.NewChaCha8([32]byte{1})
-			packet := make([]byte, 600)
-			tick := time.NewTicker(time.Millisecond)
-			defer tick.Stop()
-			for {
-				select {
-				case <-stop:
-					return
-				case <-tick.C:
-				}
-				for range 50 { // a millisecond
-					_, _ = random.Read(packet) // never fails
-					_, _ = c.Write(packet[:1+int(packet[0])*2])
-				}
-			}
-		}()
-		for i := range 10 {
-			serves(t, fmt.Sprint("flood", i))
+		for i := range 10 { // Gossip needs some seconds to spread and refute them.
+			serves(t, peers, fmt.Sprint("forged", i))
+			time.Sleep(time.Second)
 		}
-		close(stop)
-		<-flooded
-		serves(t, "after")
 	})
+}
+
+// A flood costs CPU time and socket buffers, which a bubble does not model, so this test uses real sockets.
+func TestGossipFloodCannotHurtRaft(t *testing.T) {
+	t.Parallel()
+	peers := startCluster(t, kernel, 3)
+	stop, flooded := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(flooded)
+		c, err := net.Dial("udp", peers[0].GossipAddr())
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer c.Close()
+		random := rand.NewChaCha8([32]byte{1})
+		packet := make([]byte, 600)
+		tick := time.NewTicker(time.Millisecond)
+		defer tick.Stop()
+		for {
+			select {
+			case <-stop:
+				return
+			case <-tick.C:
+			}
+			for range 50 { // a millisecond
+				_, _ = random.Read(packet) // never fails
+				_, _ = c.Write(packet[:1+int(packet[0])*2])
+			}
+		}
+	}()
+	for i := range 10 {
+		serves(t, peers, fmt.Sprint("flood", i))
+	}
+	close(stop)
+	<-flooded
+	serves(t, peers, "after")
 }

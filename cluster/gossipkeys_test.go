@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
@@ -62,6 +63,14 @@ func TestGossipNeedsTheKey(t *testing.T) {
 			return alive(id+".1", meta(id, expect), 9, version)
 		}
 		good := sealed(t, key, "", stranger("good"))
+		wantOnlyGood := func(after string) {
+			t.Helper()
+			sendUDP(t, p, sealed(t, key, "", stranger("good")))
+			time.Sleep(time.Second) // The peer plans its join twice a second.
+			if s := p.status(); !strings.Contains(s.Sentence, "found 2 of 9 expected peers: a, good") {
+				t.Errorf("%s: %s", after, s.Sentence)
+			}
+		}
 		for name, packets := range map[string][][]byte{
 			"G1 plain, with a key set": {stranger("plain"), compressed(stranger("plain"))},
 			"G2 another key":           {sealed(t, other, "", stranger("foreign"))},
@@ -73,28 +82,13 @@ func TestGossipNeedsTheKey(t *testing.T) {
 			"G2 cut":                         {good[:20], good[:1], good[:len(good)-1]},
 			"G2 the right one, sent 3 times": {good, good, good}, // seen by all rows: it is behind each
 		} {
-			t.Run(name, func(t *testing.T) {
-				testutil.Eventually(t, func() error {
-					sendUDP(t, p, append(packets, sealed(t, key, "", stranger("good")))...)
-					if s := p.status(); !strings.Contains(s.Sentence, "found 2 of 9 expected peers: a, good") {
-						return errors.New(s.Sentence)
-					}
-					return nil
-				})
-			})
+			sendUDP(t, p, packets...)
+			wantOnlyGood(name)
 		}
-		t.Run("G1 plain over TCP", func(t *testing.T) {
-			node := packMap("Name", "plain-00000001.1", "Addr", []byte{127, 0, 0, 1}, "Port", 9,
-				"Meta", []byte(meta("plain-00000001", expect)), "Incarnation", 1, "State", 0, "Vsn", version)
-			sendTCP(t, p, append(pack(pushPullMsg, "Nodes", 1, "UserStateLen", 0, "Join", true), node...))
-			testutil.Eventually(t, func() error {
-				sendUDP(t, p, sealed(t, key, "", stranger("good")))
-				if s := p.status(); !strings.Contains(s.Sentence, "found 2 of 9 expected peers: a, good") {
-					return errors.New(s.Sentence)
-				}
-				return nil
-			})
-		})
+		node := packMap("Name", "plain-00000001.1", "Addr", []byte{127, 0, 0, 1}, "Port", 9,
+			"Meta", []byte(meta("plain-00000001", expect)), "Incarnation", 1, "State", 0, "Vsn", version)
+		sendTCP(t, p, append(pack(pushPullMsg, "Nodes", 1, "UserStateLen", 0, "Join", true), node...))
+		wantOnlyGood("G1 plain over TCP")
 		testutil.Eventually(t, func() error {
 			sendUDP(t, p, sealed(t, other, "", stranger("foreign"))) // again: the log leaves lines out when there are many
 			if !strings.Contains(log.String(), "Decrypt packet failed") {
@@ -140,6 +134,7 @@ func TestGossipKeyRotation(t *testing.T) {
 		}
 		outside := late("outside", before)
 		late("inside", after).waitReady()
+		time.Sleep(5 * time.Second) // The other peer keeps trying.
 		if s := outside.status(); outside.ClusterID() != "" || !strings.Contains(s.Sentence, "Starting") {
 			t.Errorf("with the old key: %s", s.Sentence)
 		}
@@ -175,6 +170,7 @@ func TestSecureCluster(t *testing.T) {
 			c.Certificates = issuedBy(t, authority)
 		})
 		late.waitReady()
+		time.Sleep(5 * time.Second) // The other two keep trying.
 		for _, p := range []*testPeer{stranger, foreigner} {
 			if p.ClusterID() != "" {
 				t.Errorf("%s is in the cluster", p.cfg.Name)
@@ -194,7 +190,7 @@ func TestStatusExplainsAFailedTLSHandshake(t *testing.T) {
 		authority, foreign := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
 		peers := startCluster(t, nw, 3, func(c *cluster.Config) {
 			c.Certificates = issuedBy(t, authority)
-			c.PeerAddress = testutil.FreeAddress(t) // The peer keeps it across restarts.
+			fixedPorts(c)
 		})
 		good, bad := peers[0], peers[2]
 		for _, test := range []struct {

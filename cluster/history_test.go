@@ -15,8 +15,7 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// awaitHistory waits until the history has the lines in this order. Further elections are ignored, because load can
-// cause them.
+// awaitHistory waits until the history has the lines in this order. It ignores elections that are not wanted.
 func (p *testPeer) awaitHistory(want ...string) {
 	p.t.Helper()
 	testutil.Eventually(p.t, func() error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -118,51 +117,46 @@ func TestALivingClusterIsJoined(t *testing.T) {
 
 // TestAPeerThatJoinsItself has nobody to wait for, unless -join leads elsewhere as well.
 func TestAPeerThatJoinsItself(t *testing.T) {
-	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		other := startPeer(t, nw, "other", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-		other.cfg.GossipAddress = other.GossipAddr()
-		other.stop()
-		for name, test := range map[string]struct{ host, elsewhere string }{
-			"by address":            {"127.0.0.1", ""},
-			"by name":               {"localhost", ""},
-			"and another":           {"127.0.0.1", other.cfg.GossipAddress},
-			"and a name not in DNS": {"127.0.0.1", "not..known"},
-		} {
-			t.Run(name, func(t *testing.T) {
-				p := startPeer(t, nw, "p", func(c *cluster.Config) { c.BootstrapExpect = 3 })
-				p.stop()
-				_, port, err := net.SplitHostPort(p.GossipAddr())
-				if err != nil {
-					t.Fatal(err)
+	t.Parallel()
+	for name, test := range map[string]struct {
+		byName    bool
+		elsewhere string
+	}{
+		"by address":            {},
+		"by name":               {byName: true},
+		"and another":           {elsewhere: "other:4163"},
+		"and a name not in DNS": {elsewhere: "not..known"},
+	} {
+		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
+			other := startPeer(t, nw, "other", fixedPorts)
+			other.stop()
+			p := startPeer(t, nw, "p", func(c *cluster.Config) {
+				fixedPorts(c)
+				c.BootstrapExpect, c.Join = 1, []string{c.GossipAddress}
+				if test.byName {
+					c.Join = []string{"p:4163"}
 				}
-				p.cfg.GossipAddress, p.cfg.BootstrapExpect, p.cfg.Join = p.GossipAddr(), 1, []string{test.host + ":" + port}
 				if test.elsewhere != "" {
-					p.cfg.Join = append(p.cfg.Join, test.elsewhere)
-				}
-				p.start()
-				if test.elsewhere == "" {
-					p.waitReady()
-					return
-				}
-				p.waitsFor("; " + test.elsewhere + ": ")
-				if test.elsewhere == other.cfg.GossipAddress {
-					other.start()
-					p.waitReady()
-					if p.ClusterID() != other.ClusterID() {
-						t.Errorf("clusters %s and %s", p.ClusterID(), other.ClusterID())
-					}
+					c.Join = append(c.Join, test.elsewhere)
 				}
 			})
-		}
-	})
+			if test.elsewhere == "" {
+				p.waitReady()
+				return
+			}
+			p.waitsFor("; " + test.elsewhere + ": ")
+			if test.elsewhere == "other:4163" {
+				other.start()
+				p.waitJoined(other)
+			}
+		})
+	}
 }
 
 // TestMoreFreshPeersThanFound: three of five create the cluster, the others join it.
 func TestMoreFreshPeersThanFound(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		hub := startPeer(t, nw, "hub", func(c *cluster.Config) { c.BootstrapExpect = 1 })
-		at := hub.GossipAddr() // all meet at once when a peer starts there
-		hub.stop()
+		at := gossipAddress(nw, "e") // All meet at once when the last peer starts.
 		var peers []*testPeer
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
 			peers = append(peers, startPeer(t, nw, name, func(c *cluster.Config) {

@@ -15,7 +15,7 @@ import (
 
 func TestLaggingPeerIsOverloadedOnlyWhileALeaderConfirms(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		peers, firewalls := startFirewalledCluster(t, nw, 3)
+		peers := startCluster(t, nw, 3)
 		leader, followers := leaderOf(t, peers)
 		lagging := followers[0]
 		if err := lagging.DisableRaftTimeouts(); err != nil {
@@ -39,10 +39,10 @@ func TestLaggingPeerIsOverloadedOnlyWhileALeaderConfirms(t *testing.T) {
 			})
 		}
 
-		firewalls[lagging.cfg.Name].block(leader) // The peer still reaches the leader, but gets no entries.
+		lagging.block(leader) // The peer still reaches the leader, but gets no entries.
 		leader.propose(registry.CreateTopic{Topic: "t"})
 		wantFailure(true)
-		firewalls[leader.cfg.Name].block(lagging)
+		leader.block(lagging)
 		wantFailure(false)
 	})
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
@@ -20,7 +19,8 @@ func TestRestartedPeerIsAnOldCopyOnlyIfItLacksCommittedEntries(t *testing.T) {
 		for index, want := range map[uint64]error{7: transport.ErrOldCopy, 8: nil} {
 			restarted := transport.New(transport.Config{
 				Node: peerB, Epoch: 2, Began: transport.Progress{Term: 2, Index: index}, ClusterID: n.ClusterID,
-				Logger: n.log, Resolve: func(registry.NodeID) (string, bool) { return n.PeerAddr(), true },
+				Stack: n.nw.Host("b"), Logger: n.log,
+				Resolve: func(registry.NodeID) (string, bool) { return n.PeerAddr(), true },
 			})
 			err := restarted.Call(testContext(t), n.ID(), &peerpb.ConfirmRequest{}, &peerpb.ConfirmResponse{})
 			if !errors.Is(err, want) {
@@ -35,32 +35,30 @@ func TestRestartedPeerIsAnOldCopyOnlyIfItLacksCommittedEntries(t *testing.T) {
 func TestTimeWithoutGossipCountsOnlyWhileThePeerKeepsResponding(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleNode(t, 3, 0) // Its gossip sees only itself.
-		synctest.Test(t, func(t *testing.T) {
-			p := &peerClient{gossip: n.gossip}
-			respondFor := func(d time.Duration) {
+		p := &peerClient{gossip: n.gossip}
+		respondFor := func(d time.Duration) {
+			p.recordContact(peerB)
+			for range d / time.Second {
+				time.Sleep(time.Second)
 				p.recordContact(peerB)
-				for range d / time.Second {
-					time.Sleep(time.Second)
-					p.recordContact(peerB)
-					p.recordContact(n.ID())
-				}
+				p.recordContact(n.ID())
 			}
-			expect := func(when string, want time.Duration) {
-				t.Helper()
-				got := p.contacts.list(peerC, map[registry.NodeID]bool{n.ID(): true, peerB: true})
-				if seen, lost := got[0], got[1]; seen.NoGossipMS != 0 || lost.NoGossipMS != want.Milliseconds() {
-					t.Errorf("%s: %+v, want only %s without gossip, for %v", when, got, peerB, want)
-				}
+		}
+		expect := func(when string, want time.Duration) {
+			t.Helper()
+			got := p.contacts.list(peerC, map[registry.NodeID]bool{n.ID(): true, peerB: true})
+			if seen, lost := got[0], got[1]; seen.NoGossipMS != 0 || lost.NoGossipMS != want.Milliseconds() {
+				t.Errorf("%s: %+v, want only %s without gossip, for %v", when, got, peerB, want)
 			}
-			respondFor(2 * time.Minute)
-			expect("while it responds", 2*time.Minute)
-			time.Sleep(time.Minute)
-			expect("during an outage", 0)
-			respondFor(5 * time.Second)
-			expect("after the outage", 5*time.Second)
-			time.Sleep(time.Second)
-			p.contacts.record(peerB, true)
-			expect("once gossip sees it", 0)
-		})
+		}
+		respondFor(2 * time.Minute)
+		expect("while it responds", 2*time.Minute)
+		time.Sleep(time.Minute)
+		expect("during an outage", 0)
+		respondFor(5 * time.Second)
+		expect("after the outage", 5*time.Second)
+		time.Sleep(time.Second)
+		p.contacts.record(peerB, true)
+		expect("once gossip sees it", 0)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
@@ -176,11 +177,16 @@ func TestResultOfAnotherProcessStopsThePeer(t *testing.T) {
 func TestPeerDoesNotServeWhileItsBatchIsOverdue(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleFollower(t)
-		n.timeouts.commit = 0
+		n.timeouts.commit = newTimeouts(1).commit
 		requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
 		n.startBatch(newProposal(t.Context(), "orders"))
 		receiveBatch(t, requests)
-		waitUntil(t, "the peer stops serving", func() bool { return errors.Is(n.Serving(), errCommitTimeout) })
+		time.Sleep(2990 * time.Millisecond)
+		must(t, n.Serving())
+		time.Sleep(20 * time.Millisecond)
+		if err := n.Serving(); !errors.Is(err, errCommitTimeout) {
+			t.Errorf("after 3 s, Serving() = %v", err)
+		}
 		responses <- &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Results: []byte{1}}
 		testutil.Eventually(t, n.Serving)
 	})

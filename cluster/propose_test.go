@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
@@ -29,7 +28,7 @@ func TestForwardedBatches(t *testing.T) {
 			addresses[p.ID()] = p.PeerAddr()
 		}
 		network := transport.New(transport.Config{
-			Node: self, Epoch: 1, ClusterID: leader.ClusterID, Address: "127.0.0.1:0", Handler: noHandler{},
+			Node: self, Epoch: 1, ClusterID: leader.ClusterID, Stack: nw.Host("stranger"), Address: ":0", Handler: noHandler{},
 			Resolve: func(id registry.NodeID) (string, bool) { return addresses[id], true },
 			Logger:  testLogger(t, "stranger"),
 		})
@@ -69,16 +68,12 @@ func TestForwardedBatches(t *testing.T) {
 				byte(registry.ResultSessionNotOpen), byte(registry.ResultForeignSession),
 			}},
 		} {
-			t.Run(test.name, func(t *testing.T) {
-				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-				defer cancel()
-				answer := &peerpb.ForwardResponse{}
-				err := network.Call(ctx, test.to.ID(), &peerpb.ForwardRequest{Batch: test.batch}, answer)
-				if err != nil || answer.GetCode() != test.code || answer.GetLeaderId() != string(leader.ID()) ||
-					!slices.Equal(answer.GetResults(), test.results) {
-					t.Errorf("got %v, %v", answer, err)
-				}
-			})
+			answer := &peerpb.ForwardResponse{}
+			err := network.Call(asked(t), test.to.ID(), &peerpb.ForwardRequest{Batch: test.batch}, answer)
+			if err != nil || answer.GetCode() != test.code || answer.GetLeaderId() != string(leader.ID()) ||
+				!slices.Equal(answer.GetResults(), test.results) {
+				t.Errorf("%s: got %v, %v", test.name, answer, err)
+			}
 		}
 		for _, p := range peers {
 			if topics, _ := p.topics(); len(topics) != 0 {

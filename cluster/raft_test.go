@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -54,7 +53,7 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 		restarts := alone > 1000 // raft cannot go on then
 		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
 			peers := startCluster(t, nw, 3, func(c *cluster.Config) {
-				c.Snapshots = cluster.SnapshotConfig{Threshold: 50, TrailingLogs: 1, Interval: 20 * time.Millisecond}
+				c.Snapshots.TrailingLogs = 1
 			})
 			leader, followers := leaderOf(t, peers)
 			behind := followers[0]
@@ -71,6 +70,8 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 				followers[1].propose(registry.CreateTopic{Topic: fmt.Sprint("t", i)})
 			}
 			_, index := followers[1].propose(registry.CreateTopic{Topic: "last"})
+			leader.waitSnapshot()
+			followers[1].waitSnapshot()
 			another() // the one before still tries to send its first entry
 			if index > last == restarts {
 				t.Fatalf("the log of %s ends at %d, the others' at %d", behind.cfg.Name, last, index)

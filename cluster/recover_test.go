@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
@@ -23,17 +24,26 @@ import (
 // after all is a stranger to it.
 func TestRecover(t *testing.T) {
 	t.Parallel()
-	for name, snapshots := range map[string]cluster.SnapshotConfig{
-		"log alone": {}, "snapshots": {Threshold: 8, TrailingLogs: 4, Interval: 20e6},
-	} {
+	for name, hasSnapshot := range map[string]bool{"log alone": false, "snapshots": true} {
 		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
-			peers := startCluster(t, nw, 3, func(c *cluster.Config) { c.Snapshots = snapshots })
+			peers := startCluster(t, nw, 3, func(c *cluster.Config) {
+				c.Snapshots.TrailingLogs = 4
+				if !hasSnapshot {
+					c.Snapshots.Interval = time.Hour
+				}
+			})
 			_, followers := leaderOf(t, peers)
 			left, old := followers[0], followers[1]
 			for i := range 40 {
 				peers[i%3].propose(registry.CreateTopic{Topic: fmt.Sprintf("topic-%02d", i)})
+				if hasSnapshot && i == 30 {
+					left.waitSnapshot()
+				}
 			}
 			want, _ := left.topics()
+			if index := left.SnapshotIndex(); (index > 0) != hasSnapshot {
+				t.Fatalf("the snapshot ends at %d", index)
+			}
 			if _, err := offline.Examine(left.path); !errors.Is(err, datadir.ErrLocked) {
 				t.Errorf("while it runs: %v", err)
 			}

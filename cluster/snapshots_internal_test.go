@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -13,7 +12,6 @@ import (
 func TestLeaderTakesANewSnapshotIfItSendsOneTwice(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleLeader(t, 3, 0)
-		n.snapshots.cfg.Interval = time.Millisecond
 		n.start(func(ctx context.Context) { n.snapshots.run(ctx, n.raft, n.fsm) })
 		for range 2 { // The response does not matter.
 			_ = n.net.Transport().InstallSnapshot(raft.ServerID(peerB), raft.ServerAddress(peerB),

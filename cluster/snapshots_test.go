@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,54 +16,62 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// TestManyCommandsTriggerSnapshot: two hundred commands in a single entry are as much to
-// apply again as two hundred entries, of which raft would make a snapshot.
+// waitSnapshot makes the peer take a snapshot of all that is committed.
+func (p *testPeer) waitSnapshot() {
+	p.t.Helper()
+	_, read := p.topics()
+	p.RequestSnapshot()
+	testutil.Eventually(p.t, func() error {
+		if index := p.SnapshotIndex(); index < read.Index {
+			return fmt.Errorf("the snapshot of %s ends at %d, before %d", p.cfg.Name, index, read.Index)
+		}
+		return nil
+	})
+}
+
+// Raft counts entries, and would take no snapshot of so few. But a restart has to apply every command in them.
 func TestManyCommandsTriggerSnapshot(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		p := startPeer(t, nw, "a", func(c *cluster.Config) {
-			c.Snapshots = cluster.SnapshotConfig{Commands: 200, Interval: 20 * time.Millisecond}
-		})
+		const checkInterval = 5 * time.Second
+		p := startPeer(t, nw, "a", nil)
 		p.waitReady()
-		kept := func() string {
-			paths, err := filepath.Glob(filepath.Join(p.path, "raft", "snapshots", "*[0-9]", "state.bin")) // not .tmp
-			if err != nil {
-				t.Fatal(err)
+		time.Sleep(checkInterval)
+		if p.SnapshotIndex() == 0 {
+			t.Fatal("no snapshot has followed the rise of the format")
+		}
+		steps := []struct {
+			name     string
+			commands int
+			want     bool
+		}{
+			{"busy at 9,999", 9_999, false},
+			{"idle at 9,999", 0, false},
+			{"busy at 10,000", 1, false},
+			{"idle at 10,000", 0, true},
+			{"busy at 99,999", 99_999, false},
+			{"busy at 100,000", 1, true},
+		}
+		for i, step := range steps {
+			commands := slices.Repeat([]registry.Command{registry.Noop{}}, step.commands)
+			if step.commands == 1 {
+				commands[0] = registry.CreateTopic{Topic: fmt.Sprint("t", i)}
 			}
-			return strings.Join(paths, " ")
-		}
-		another := func(than string) {
-			t.Helper()
-			testutil.Eventually(t, func() error {
-				if kept() == than {
-					return errors.New("there is none")
-				}
-				return nil
-			})
-		}
-		create := func(first, n int) {
-			var commands []registry.Command
-			for i := range n {
-				commands = append(commands, registry.CreateTopic{Topic: fmt.Sprint("t", first+i)})
+			before, began := p.SnapshotIndex(), time.Now()
+			for part := range slices.Chunk(commands, cluster.MaxProposalCommands) {
+				p.propose(part...)
 			}
-			p.propose(commands...)
+			time.Sleep(checkInterval - time.Since(began))
+			if got := p.SnapshotIndex() > before; got != step.want {
+				t.Fatalf("%s: a snapshot was taken: %v", step.name, got)
+			}
 		}
-		another("") // the cluster format was raised
-		before := kept()
-		create(0, 150)
-		time.Sleep(200 * time.Millisecond) // a snapshot that comes too early would come now
-		if now := kept(); now != before {
-			t.Errorf("%s after 150 commands", now)
-		}
-		create(150, 100)
-		another(before)
 		p.stop()
 		if err := os.RemoveAll(filepath.Join(p.path, "state")); err != nil {
 			t.Fatal(err)
 		}
-		p.start()
-		p.waitReady()
-		if topics, _ := p.topics(); len(topics) != 250 {
-			t.Errorf("%d topics after a restart", len(topics))
+		startAll(p)
+		if topics, _ := p.topics(); !slices.Equal(topics, []string{"t2", "t5"}) {
+			t.Errorf("after a restart, the topics are %v", topics)
 		}
 	})
 }
@@ -72,7 +79,7 @@ func TestManyCommandsTriggerSnapshot(t *testing.T) {
 func TestLaggingPeerCatchesUpFromSnapshot(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
 		leader, followers := leaderOf(t, startCluster(t, nw, 3, func(c *cluster.Config) {
-			c.Snapshots = cluster.SnapshotConfig{Threshold: 10, TrailingLogs: 10, Interval: 20 * time.Millisecond}
+			c.Snapshots = cluster.SnapshotConfig{Threshold: 10, TrailingLogs: 10}
 		}))
 		lagging := followers[0]
 		lagging.stop()

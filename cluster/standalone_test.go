@@ -62,7 +62,7 @@ func TestStandalonePeerRefusesCallsWithoutGossip(t *testing.T) {
 			"same ID":   {Node: p.ID(), Epoch: p.Epoch(), ClusterID: p.ClusterID},
 			"nonmember": {Node: "second-00000000", ClusterID: p.ClusterID},
 		} {
-			caller.Address, caller.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler)
+			caller.Stack, caller.Address, caller.Logger = nw.Host("second"), ":0", slog.New(slog.DiscardHandler)
 			caller.Resolve = func(registry.NodeID) (string, bool) { return p.PeerAddr(), true }
 			network := transport.New(caller)
 			if err := network.Open(); err != nil {
@@ -81,7 +81,7 @@ func TestStandalonePeerRefusesCallsWithoutGossip(t *testing.T) {
 
 func TestStandalonePeerKeepsItsMembersUntilTheyAreRemoved(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		first := startPeer(t, nw, "first", func(cfg *cluster.Config) { cfg.GossipAddress = testutil.FreeAddress(t) })
+		first := startPeer(t, nw, "first", fixedPorts)
 		first.waitReady()
 		fatal := make(chan error, 16)
 		second := startPeer(t, nw, "second", func(cfg *cluster.Config) {

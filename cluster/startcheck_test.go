@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
@@ -19,12 +18,10 @@ import (
 // startFixedCluster starts peers that keep their addresses, so that they find each other after all have stopped.
 func startFixedCluster(t *testing.T, nw *memnet.Network, size int) []*testPeer {
 	t.Helper()
-	peers := startCluster(t, nw, size, func(c *cluster.Config) {
-		c.PeerAddress, c.GossipAddress = testutil.FreeAddress(t), testutil.FreeAddress(t)
-		c.Snapshots = cluster.SnapshotConfig{Threshold: 1, Interval: 10 * time.Millisecond}
-	})
+	peers := startCluster(t, nw, size, fixedPorts)
 	for _, p := range peers {
 		p.waitContacts(size)
+		p.waitSnapshot()
 	}
 	return peers
 }
@@ -104,13 +101,7 @@ func revertMajority(
 		}
 	}
 	third.createTopics("lost", lostTopics)
-	_, read := third.topics()
-	testutil.Eventually(t, func() error {
-		if index := third.SnapshotIndex(); index < read.Index {
-			return fmt.Errorf("the snapshot ends at %d, before %d", index, read.Index)
-		}
-		return nil
-	})
+	third.waitSnapshot()
 	stopAll(peers...)
 	for _, p := range reverted {
 		p.path += ".copy"
@@ -166,6 +157,7 @@ func TestPeerWithTheSameHistoryServes(t *testing.T) {
 		peers := startFixedCluster(t, nw, 3)
 		for round, missed := range []int{0, 40} { // The second is more than the recent hashes cover.
 			peers[2].createTopics(fmt.Sprint("before", round), 3)
+			peers[2].waitSnapshot()
 			stopAll(peers...)
 			startAll(peers[:2]...)
 			peers[0].createTopics(fmt.Sprint("missed", round), missed)

@@ -15,18 +15,16 @@ import (
 // With the default timing, the leader's read round and its status requests time out on such links.
 func TestRaftTimingCoversSlowLinks(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
-		peers, firewalls := startFirewalledCluster(t, nw, 3, func(p *testPeer) { p.cfg.RaftTiming = 3 })
+		peers := startCluster(t, nw, 3, func(c *cluster.Config) { c.RaftTiming = 3 })
 		leader, followers := leaderOf(t, peers)
 		leader.propose(registry.CreateTopic{Topic: "orders"})
 		leader.waitFormat()
-		for _, follower := range followers {
-			firewalls[follower.cfg.Name].delay.Store(int64(600 * time.Millisecond))
-		}
+		nw.SetLatency(300 * time.Millisecond)
 
 		if topics, _ := leader.topics(); !slices.Equal(topics, []string{"orders"}) {
 			t.Errorf("topics = %v", topics)
 		}
-		// Load may delay a response further, but with a timeout below the link's delay no attempt can succeed.
+		// The first request may need a handshake, but with a timeout below the round trip no attempt can succeed.
 		testutil.Eventually(t, func() error {
 			removal, err := leader.RemovePeer(asked(t), followers[0].cfg.Name, cluster.RemoveHow{DryRun: true})
 			if err == nil && removal.Before.Up != 3 {

@@ -10,7 +10,7 @@ import (
 )
 
 // The withdrawals come right after the failure, before any leader has noticed it. The timeout for
-// orphans is an hour.
+// orphans is longer than the test waits.
 func TestFailedPeerKeepsNothingThatNSQDsWithdraw(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"leader", "follower"} {
