@@ -56,7 +56,7 @@ func (s *snapshotter) run(ctx context.Context, r *replica, state *fsm.FSM) {
 	previous := 0
 	periodic.Run(ctx, cmp.Or(s.cfg.Interval, snapshotCheckInterval), func(ctx context.Context) {
 		defer func() { previous = state.Unsaved() }()
-		unsaved, limit := state.Unsaved(), cmp.Or(s.cfg.Commands, maxUnsaved)
+		unsaved, limit := state.Unsaved(), maxUnsaved
 		err := state.View(func(v *store.View) error {
 			limit = max(limit, v.Counts().Registrations/registrationsPerUnsaved)
 			return nil

@@ -2,6 +2,15 @@ package cluster
 
 import "time"
 
+// These durations do not depend on Config.RaftTiming.
+const (
+	// promotionDelay is how long a new peer must keep up before it votes.
+	promotionDelay = 10 * time.Second
+	// returnGrace is how long a restarted peer's old sessions are kept at most. An idle nsqd needs up to 30 s to
+	// reconnect.
+	returnGrace = 45 * time.Second
+)
+
 // timeouts holds every duration that depends on Config.RaftTiming. A duration that limits the wait for another peer
 // or for a disk belongs here. docs/dev/consensus.md lists the exceptions.
 type timeouts struct {
@@ -43,11 +52,6 @@ type timeouts struct {
 	preflight time.Duration
 	// transfer limits a leadership transfer, which can hang (hashicorp/raft #696).
 	transfer time.Duration
-	// promotion is how long a new peer must keep up before it votes.
-	promotion time.Duration
-	// returnGrace is how long a restarted peer's old sessions are kept at most. An idle nsqd needs up to 30 s to
-	// reconnect.
-	returnGrace time.Duration
 
 	failover failoverTimeouts
 }
@@ -87,8 +91,6 @@ func newTimeouts(factor float64) *timeouts {
 		lastContact: extend(time.Second),
 		preflight:   scale(5 * time.Second),
 		transfer:    extend(2 * time.Second),
-		promotion:   10 * time.Second,
-		returnGrace: 45 * time.Second,
 
 		failover: failoverTimeouts{
 			silence:      scale(150 * time.Millisecond),
