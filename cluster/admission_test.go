@@ -84,7 +84,9 @@ func TestClusterNameSeparatesOnlyNewPeers(t *testing.T) {
 	inBubble(t, func(t *testing.T, nw *memnet.Network) {
 		prod := startPeer(t, nw, "a", func(c *cluster.Config) { c.ClusterName = "prod" })
 		prod.waitReady()
-		p := startPeer(t, nw, "b", func(c *cluster.Config) { c.ClusterName, c.Join = "test", []string{prod.GossipAddr()} })
+		p := startPeer(t, nw, "b", func(c *cluster.Config) {
+			c.ClusterName, c.Join = "test", []string{prod.GossipAddr()}
+		})
 		p.waitsFor(prod.GossipAddr() + ": it has another -cluster-name")
 		for _, name := range []string{"prod", "renamed"} {
 			p.stop()

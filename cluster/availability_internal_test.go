@@ -39,7 +39,8 @@ func TestEachConditionKeepsAPeerFromServing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleFollower(t)
 		for name, c := range map[string]*condition{
-			"starting": &n.starting, "disk full": &n.diskFull, "stuck": &n.stuck, "reads": &n.reads, "writes": &n.writes,
+			"starting": &n.starting, "disk full": &n.diskFull, "stuck": &n.stuck,
+			"reads": &n.reads, "writes": &n.writes,
 		} {
 			cause := errors.New(name)
 			c.set(cause, time.Hour)

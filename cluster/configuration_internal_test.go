@@ -77,7 +77,8 @@ func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 		for number, name := range peerpb.Refusal_name {
 			if refusal := peerpb.Refusal(number); refusal != peerpb.Refusal_REFUSAL_NONE {
 				tests[name] = test{
-					"b-00000001", listenAs(t, host, refuseWith(t, refusal)), refusal == peerpb.Refusal_REFUSAL_WRONG_PEER,
+					"b-00000001", listenAs(t, host, refuseWith(t, refusal)),
+					refusal == peerpb.Refusal_REFUSAL_WRONG_PEER,
 				}
 			}
 		}
@@ -155,7 +156,8 @@ func TestPeerLearnsTheClusterIDOnlyOnceItsMembershipIsCommitted(t *testing.T) {
 		resume := n.replicating.pause(t)
 		added := inBackground(t, func() error { return n.configurer.add(t.Context(), peerD, "", fsm.NewestFormat) })
 		waitUntil(t, "the change is in the log", func() bool { return n.raft.isMember(peerD) })
-		if resp := n.stubs[peerD].requestJoin(fsm.NewestFormat); resp.Code == peerpb.Code_CODE_OK || resp.ClusterId != "" {
+		resp := n.stubs[peerD].requestJoin(fsm.NewestFormat)
+		if resp.Code == peerpb.Code_CODE_OK || resp.ClusterId != "" {
 			t.Errorf("before the commit, the peer got {%v}", resp)
 		}
 		resume()
@@ -216,7 +218,9 @@ func TestRemovedPeerIsRefusedAndNotPromoted(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleLeader(t, 3, 1)
 		n.start(n.proposer.run)
-		status := func() error { return n.stubs[peerD].call(&peerpb.StatusRequest{Brief: true}, &peerpb.StatusResponse{}) }
+		status := func() error {
+			return n.stubs[peerD].call(&peerpb.StatusRequest{Brief: true}, &peerpb.StatusResponse{})
+		}
 		must(t, status())
 		_, err := n.RemovePeer(testContext(t), peerD.Name(), RemoveHow{}) // It has never proposed anything.
 		must(t, err)
@@ -263,12 +267,15 @@ func TestRemovalCountsOnlyTheRemainingVotersThatServe(t *testing.T) {
 			"non-voters are down":    {peerC, peerStatuses{peerB: {}}, peerpb.Code_CODE_OK},
 			"only non-voters are up": {peerC, peerStatuses{peerD: {}, peerE: {}}, peerpb.Code_CODE_WOULD_LOSE_QUORUM},
 			"only the target is up":  {peerC, peerStatuses{peerC: {}}, peerpb.Code_CODE_WOULD_LOSE_QUORUM},
-			"a voter cannot serve":   {peerC, peerStatuses{peerB: {Unavailable: true}}, peerpb.Code_CODE_WOULD_LOSE_QUORUM},
-			"not a member":           {"f-00000006", peerStatuses{peerB: {}}, peerpb.Code_CODE_UNKNOWN_PEER},
+			"a voter cannot serve": {
+				peerC, peerStatuses{peerB: {Unavailable: true}}, peerpb.Code_CODE_WOULD_LOSE_QUORUM,
+			},
+			"not a member": {"f-00000006", peerStatuses{peerB: {}}, peerpb.Code_CODE_UNKNOWN_PEER},
 		} {
 			n.setStatuses(test.statuses)
 			req := &peerpb.RemoveRequest{NodeId: string(test.remove), DryRun: test.want == peerpb.Code_CODE_OK}
-			if resp := n.configurer.handleRemove(testContext(t), req); resp.Code != test.want || !n.raft.isMember(peerC) {
+			resp := n.configurer.handleRemove(testContext(t), req)
+			if resp.Code != test.want || !n.raft.isMember(peerC) {
 				t.Errorf("%s: got {%v} and the members %v, want %v", name, resp, n.raft.members(), test.want)
 			}
 		}
@@ -380,7 +387,9 @@ func TestSuccessorIsTheServingVoterWithTheLongestLog(t *testing.T) {
 			peerB: {LastLogIndex: 1}, peerC: {LastLogIndex: 2},
 			peerD: {LastLogIndex: 3, Unavailable: true}, peerE: {LastLogIndex: 4},
 		})
-		for requested, want := range map[registry.NodeID]registry.NodeID{"": peerC, peerB: peerB, peerD: "", peerE: ""} {
+		for requested, want := range map[registry.NodeID]registry.NodeID{
+			"": peerC, peerB: peerB, peerD: "", peerE: "",
+		} {
 			if got, code := n.configurer.successor(testContext(t), requested); got != want {
 				t.Errorf("successor(%q) = %q, %v, want %q", requested, got, code, want)
 			}

@@ -23,7 +23,8 @@ func TestDiskLow(t *testing.T) {
 		for _, c := range []registry.Command{
 			registry.CreateTopic{Topic: "new"}, registry.CreateChannel{Topic: "t", Channel: "new"},
 		} {
-			if _, _, err := p.Propose(t.Context(), registry.DeleteTopic{Topic: "t"}, c); !errors.Is(err, store.ErrDiskLow) {
+			_, _, err := p.Propose(t.Context(), registry.DeleteTopic{Topic: "t"}, c)
+			if !errors.Is(err, store.ErrDiskLow) {
 				t.Errorf("%+v: %v", c, err)
 			}
 		}

@@ -30,8 +30,10 @@ func TestOrphanCheckSeesTheStateOfEveryPeerWithSessions(t *testing.T) {
 		n := newIdleLeader(t, 3, 0)
 		for _, id := range []registry.NodeID{peerB, peerC, peerD} { // peerD is not a member.
 			open := registry.OpenSession{
-				Session:  registry.SessionID{Node: id, Epoch: 1, Seq: 1},
-				Producer: registry.ProducerInfo{BroadcastAddress: id.Name(), TCPPort: 4150, HTTPPort: 4151, Version: "1"},
+				Session: registry.SessionID{Node: id, Epoch: 1, Seq: 1},
+				Producer: registry.ProducerInfo{
+					BroadcastAddress: id.Name(), TCPPort: 4150, HTTPPort: 4151, Version: "1",
+				},
 			}
 			must(t, n.raft.Apply(encodeCommand(t, id, 1, open), 0).Error())
 		}

@@ -21,9 +21,15 @@ func TestFailoverNeedsNoRaftTimeout(t *testing.T) {
 		inject func(leader *testPeer, followers []*testPeer)
 		within time.Duration
 	}{
-		"leader stops":      {func(leader *testPeer, _ []*testPeer) { leader.stop() }, 50 * time.Millisecond},
-		"leader is silent":  {func(leader *testPeer, _ []*testPeer) { leader.nw.Cut(leader.host()) }, 600 * time.Millisecond},
-		"leader only sends": {func(leader *testPeer, followers []*testPeer) { leader.block(followers...) }, 3 * time.Second},
+		"leader stops": {
+			func(leader *testPeer, _ []*testPeer) { leader.stop() }, 50 * time.Millisecond,
+		},
+		"leader is silent": {
+			func(leader *testPeer, _ []*testPeer) { leader.nw.Cut(leader.host()) }, 600 * time.Millisecond,
+		},
+		"leader only sends": {
+			func(leader *testPeer, followers []*testPeer) { leader.block(followers...) }, 3 * time.Second,
+		},
 	} {
 		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
 			peers := startCluster(t, nw, 3)
@@ -117,7 +123,8 @@ func TestTransferToAFormerLeaderAfterRestarts(t *testing.T) {
 			restarted.waitReady()
 			// A peer can be ready while the leader's calls to it still back off from the dials that failed.
 			testutil.Eventually(t, func() error {
-				_, err := restarted.TransferLeadership(asked(t), cluster.TransferHow{To: restarted.cfg.Name, DryRun: true})
+				how := cluster.TransferHow{To: restarted.cfg.Name, DryRun: true}
+				_, err := restarted.TransferLeadership(asked(t), how)
 				return err
 			})
 		}

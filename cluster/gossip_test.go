@@ -269,7 +269,7 @@ func serves(t *testing.T, peers []*testPeer, topic string) {
 				return nil
 			})
 			if err != nil || !slices.Contains(topics, topic) {
-				return fmt.Errorf("%s has %v, %v", p.cfg.Name, topics, err)
+				return fmt.Errorf("%s has %v: %w", p.cfg.Name, topics, err)
 			}
 		}
 		return nil

@@ -90,7 +90,7 @@ func TestGossipNeedsTheKey(t *testing.T) {
 		sendTCP(t, p, append(pack(pushPullMsg, "Nodes", 1, "UserStateLen", 0, "Join", true), node...))
 		wantOnlyGood("G1 plain over TCP")
 		testutil.Eventually(t, func() error {
-			sendUDP(t, p, sealed(t, other, "", stranger("foreign"))) // again: the log leaves lines out when there are many
+			sendUDP(t, p, sealed(t, other, "", stranger("foreign"))) // The log may have dropped the earlier line.
 			if !strings.Contains(log.String(), "Decrypt packet failed") {
 				return errors.New(log.String())
 			}

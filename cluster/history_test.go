@@ -46,11 +46,14 @@ func TestHistoryRecordsChangesOfTheCluster(t *testing.T) {
 		leader.waitFormat()
 		leader.awaitHistory()
 
-		joiner := startPeer(t, nw, "p4", func(c *cluster.Config) { c.Join, c.NonVoter = []string{leader.GossipAddr()}, true })
+		joiner := startPeer(t, nw, "p4", func(c *cluster.Config) {
+			c.Join, c.NonVoter = []string{leader.GossipAddr()}, true
+		})
 		joiner.waitReady()
 		joiner.stop()
 		for _, dryRun := range []bool{true, false} {
-			if _, err := followers[0].RemovePeer(ctx, "p4", cluster.RemoveHow{DryRun: dryRun, By: operator}); err != nil {
+			_, err := followers[0].RemovePeer(ctx, "p4", cluster.RemoveHow{DryRun: dryRun, By: operator})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

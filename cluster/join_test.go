@@ -36,10 +36,11 @@ func TestNewPeersWaitUnlessBootstrapExpectIsMet(t *testing.T) {
 		say    string
 	}{
 		"C7 too few": {
-			func(c *cluster.Config, a *testPeer) { c.BootstrapExpect = 3 }, "found 2 of 3 expected peers: a, b",
+			func(c *cluster.Config, _ *testPeer) { c.BootstrapExpect = 3 }, "found 2 of 3 expected peers: a, b",
 		},
 		"C7 unequal numbers": {
-			func(c *cluster.Config, a *testPeer) { c.BootstrapExpect = 5 }, "found 1 of 3 expected peers: a; b has -bootstrap-expect=5",
+			func(c *cluster.Config, _ *testPeer) { c.BootstrapExpect = 5 },
+			"found 1 of 3 expected peers: a; b has -bootstrap-expect=5",
 		},
 	} {
 		runInBubble(t, name, func(t *testing.T, nw *memnet.Network) {
@@ -54,7 +55,9 @@ func TestNewPeersWaitUnlessBootstrapExpectIsMet(t *testing.T) {
 				b.cfg.BootstrapExpect = 3
 				b.start()
 			}
-			c := startPeer(t, nw, "c", func(c *cluster.Config) { c.BootstrapExpect, c.Join = 3, []string{a.GossipAddr()} })
+			c := startPeer(t, nw, "c", func(c *cluster.Config) {
+				c.BootstrapExpect, c.Join = 3, []string{a.GossipAddr()}
+			})
 			for _, p := range []*testPeer{a, b, c} {
 				p.waitReady()
 			}

@@ -116,7 +116,8 @@ func TestHarmfulRequestsDoNotReachRaft(t *testing.T) {
 			"an oversized snapshot": func() error { return c.installSnapshot(9, 1<<60, strings.NewReader("")) },
 			"a transfer by a follower": func() error {
 				to, req := n.ID(), &raft.TimeoutNowRequest{RPCHeader: c.header()}
-				return c.Transport().TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
+				resp := &raft.TimeoutNowResponse{}
+				return c.Transport().TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), req, resp)
 			},
 		} {
 			if err := inBackground(t, send)(); err == nil || n.raft.CurrentTerm() != 2 {
@@ -134,7 +135,8 @@ func TestSnapshotBehindTheStateOrTheCommitIndexIsIgnored(t *testing.T) {
 			if settled := n.settledIndex(); settled != index {
 				t.Fatalf("the settled index is %d, want %d", settled, index)
 			}
-			must(t, n.stubs[peerB].installSnapshot(index-1, 0, strings.NewReader(""))) // Raft could not install this one.
+			// Raft could not install this one.
+			must(t, n.stubs[peerB].installSnapshot(index-1, 0, strings.NewReader("")))
 		}
 	})
 }

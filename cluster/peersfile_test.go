@@ -51,12 +51,14 @@ func TestPeersFile(t *testing.T) {
 				"recovery starts with this peer alone",
 			},
 			"another alone": {`[{"id": "b-00000002", "address": "b"}]`, "recovery starts with this peer alone"},
-			"no voter":      {fmt.Sprintf(`[{"id": %q, "address": "a", "non_voter": true}]`, id), "need at least one voter"},
-			"nobody":        {`[]`, "need at least one voter"},
-			"addresses":     {`["10.0.0.1:4162"]`, "cannot unmarshal"},
-			"empty":         {``, "EOF"},
-			"garbage":       {"\x00\xff", "invalid character"},
-			"long":          {strings.Repeat(" ", 65<<10) + alone, "65536 bytes"},
+			"no voter": {
+				fmt.Sprintf(`[{"id": %q, "address": "a", "non_voter": true}]`, id), "need at least one voter",
+			},
+			"nobody":    {`[]`, "need at least one voter"},
+			"addresses": {`["10.0.0.1:4162"]`, "cannot unmarshal"},
+			"empty":     {``, "EOF"},
+			"garbage":   {"\x00\xff", "invalid character"},
+			"long":      {strings.Repeat(" ", 65<<10) + alone, "65536 bytes"},
 		} {
 			write(test.text)
 			if err := offline.CheckPeersFile(p.path, id); err == nil || !strings.Contains(err.Error(), test.want) {

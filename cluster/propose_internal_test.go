@@ -146,7 +146,9 @@ func TestBatchesCarryTheOriginTheEpochAndRisingNumbers(t *testing.T) {
 func TestEachProposalGetsItsOwnResults(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleFollower(t)
-		n.stubs[peerB].respondWith(&peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK, Index: 9, Results: []byte{1, 2, 3}})
+		n.stubs[peerB].respondWith(&peerpb.ForwardResponse{
+			Code: peerpb.Code_CODE_OK, Index: 9, Results: []byte{1, 2, 3},
+		})
 		first, second := newProposal(t.Context(), "a", "b"), newProposal(t.Context(), "c")
 		n.startBatch(first, second)
 		for p, want := range map[*proposal][]registry.Result{first: {1, 2}, second: {3}} {

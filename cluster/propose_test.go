@@ -28,7 +28,8 @@ func TestForwardedBatches(t *testing.T) {
 			addresses[p.ID()] = p.PeerAddr()
 		}
 		network := transport.New(transport.Config{
-			Node: self, Epoch: 1, ClusterID: leader.ClusterID, Stack: nw.Host("stranger"), Address: ":0", Handler: noHandler{},
+			Node: self, Epoch: 1, ClusterID: leader.ClusterID,
+			Stack: nw.Host("stranger"), Address: ":0", Handler: noHandler{},
 			Resolve: func(id registry.NodeID) (string, bool) { return addresses[id], true },
 			Logger:  testLogger(t, "stranger"),
 		})
@@ -61,7 +62,8 @@ func TestForwardedBatches(t *testing.T) {
 			{"R12 in another's name", leader, encode(followers[0].ID(), create), peerpb.Code_CODE_REFUSED, nil},
 			{
 				"R9 command of a later version", leader,
-				slices.Concat(encode(self, create), []byte{0x22, 4, 15<<3 | 2, 2, 0x78, 1}), peerpb.Code_CODE_REFUSED, nil,
+				slices.Concat(encode(self, create), []byte{0x22, 4, 15<<3 | 2, 2, 0x78, 1}),
+				peerpb.Code_CODE_REFUSED, nil,
 			},
 			{"R4 garbage", leader, []byte("\xff\xff\xff"), peerpb.Code_CODE_REFUSED, nil},
 			{"R12 unknown and foreign session", leader, encode(self, register, foreign), peerpb.Code_CODE_OK, []byte{

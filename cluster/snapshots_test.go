@@ -97,7 +97,8 @@ func TestLaggingPeerCatchesUpFromSnapshot(t *testing.T) {
 		lagging.cfg.Join = []string{leader.GossipAddr()}
 		lagging.start()
 		testutil.Eventually(t, func() error {
-			if got, want := lagging.status(), leader.status(); got.Index != want.Index || got.StateHash != want.StateHash {
+			got, want := lagging.status(), leader.status()
+			if got.Index != want.Index || got.StateHash != want.StateHash {
 				return fmt.Errorf("hash %s at %d, want %s at %d", got.StateHash, got.Index, want.StateHash, want.Index)
 			}
 			return nil
