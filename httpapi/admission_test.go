@@ -27,7 +27,7 @@ import (
 
 func TestOnlyConsumersTimeOutInTheQueue(t *testing.T) {
 	t.Parallel()
-	recorder, reg := clients.NewRecorder(time.Now), prometheus.NewRegistry()
+	recorder, reg := clients.NewRecorder(), prometheus.NewRegistry()
 	p := serveSeeded(t, func(c *httpapi.Config) {
 		c.Timeouts().QueueTimeout = -1 // Any wait is too long.
 		c.Clients, c.OnNoQuorumStale = recorder, true

@@ -50,7 +50,7 @@ func wantClients(t *testing.T, r *clients.Recorder, want ...string) {
 func TestLookupsAreRecordedWithTheirResults(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef"
-	recorder := clients.NewRecorder(time.Now)
+	recorder := clients.NewRecorder()
 	p := serveRemote(t, func(c *httpapi.Config) {
 		c.Clients = recorder
 		c.Tokens.Lookup = fixedTokens(token)
@@ -76,7 +76,7 @@ func TestLookupsAreRecordedWithTheirResults(t *testing.T) {
 
 func TestRefusedChangesAreRecordedUntilOneIsAccepted(t *testing.T) {
 	t.Parallel()
-	recorder := clients.NewRecorder(time.Now)
+	recorder := clients.NewRecorder()
 	p := serveRemote(t, func(c *httpapi.Config) {
 		c.Clients = recorder
 		c.Tokens.Write = fixedTokens(goodToken)
@@ -97,7 +97,7 @@ func TestRefusedChangesAreRecordedUntilOneIsAccepted(t *testing.T) {
 
 func TestTLSRefusalsAreRecordedUntilTheClientIsServed(t *testing.T) {
 	t.Parallel()
-	recorder := clients.NewRecorder(time.Now)
+	recorder := clients.NewRecorder()
 	p, roots, _ := serveTLS(t, func(c *httpapi.Config) { c.Clients = recorder })
 	if err := dialTLS(t, p, &tls.Config{ServerName: "peer.example"}).Handshake(); err == nil {
 		t.Fatal("the client trusts an unknown CA")
@@ -112,7 +112,7 @@ func TestTLSRefusalsAreRecordedUntilTheClientIsServed(t *testing.T) {
 func TestLookupBeyondTheConnectionLimitIsRecorded(t *testing.T) {
 	t.Parallel()
 	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
-		recorder := clients.NewRecorder(time.Now)
+		recorder := clients.NewRecorder()
 		p := crowded(t, on(network), func(c *httpapi.Config) { c.Clients, c.MaxConnections = recorder, 1 })
 		defer close(p.slow)
 		occupy(t, p, 1)
@@ -191,7 +191,7 @@ func BenchmarkClientsView(b *testing.B) {
 			return cost{time.Since(start).Seconds(), (cpuTime() - startCPU).Seconds()}
 		}
 	}
-	with, without := newRound(clients.NewRecorder(time.Now)), newRound(nil)
+	with, without := newRound(clients.NewRecorder()), newRound(nil)
 	for range topics / perRound { // Fill the caches and the records.
 		with()
 		without()

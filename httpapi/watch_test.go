@@ -259,7 +259,7 @@ func TestWatchEndsWhenItsTokenIsRevoked(t *testing.T) {
 func TestOpenWatchesAreRecordedAsClients(t *testing.T) {
 	t.Parallel()
 	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
-		recorder := clients.NewRecorder(time.Now)
+		recorder := clients.NewRecorder()
 		p, _ := waitingPeer(t, on(network), func(c *httpapi.Config) { c.Clients = recorder })
 		for _, query := range []string{"topic=t", "topic=later", "publisher", "topic=far&network=none"} {
 			p.watch(t, query)

@@ -8,23 +8,23 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
 )
 
-// cluster holds the recorders of the peers a, b and c, which share a clock.
+// cluster holds the recorders of the peers a, b and c.
 type cluster struct {
 	t     *testing.T
-	now   time.Time
 	peers [3]*clients.Recorder
 }
 
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t}
 	for i := range c.peers {
-		c.peers[i] = clients.NewRecorder(func() time.Time { return c.now })
+		c.peers[i] = clients.NewRecorder()
 	}
 	return c
 }
@@ -42,8 +42,6 @@ func (c *cluster) ask(q clients.Query) (reports []clients.Report) {
 	return reports
 }
 
-func (c *cluster) wait(d time.Duration) { c.now = c.now.Add(d) }
-
 func consumer(address, topic string) api.ClientID {
 	return api.ClientID{Kind: api.ClientConsumer, Address: address, Topic: topic}
 }
@@ -51,7 +49,7 @@ func consumer(address, topic string) api.ClientID {
 // poll makes one consumer's requests at the peers, with an interval before each. An empty reason means success.
 func (c *cluster) poll(reason api.RefusalReason, interval time.Duration, peers ...int) {
 	for _, i := range peers {
-		c.wait(interval)
+		time.Sleep(interval)
 		if reason == "" {
 			c.peers[i].Record(consumer("10.0.0.1", "orders"), api.ResultFound, "")
 		} else {
@@ -68,7 +66,7 @@ func TestWhichRefusalsAreReported(t *testing.T) {
 	}{
 		"polls one peer":           {func(c *cluster) { c.poll(token, 15*s, 0, 0, 0) }, true},
 		"polls the peers in turn":  {func(c *cluster) { c.poll(token, m, 0, 1, 2, 0) }, true},
-		"is between two polls":     {func(c *cluster) { c.poll(token, 2*m, 0, 0, 0); c.wait(3 * m) }, true},
+		"is between two polls":     {func(c *cluster) { c.poll(token, 2*m, 0, 0, 0); time.Sleep(3 * m) }, true},
 		"was served before":        {func(c *cluster) { c.poll("", m, 0, 1); c.poll(token, m, 0, 1, 0) }, true},
 		"has left the peer":        {func(c *cluster) { c.poll("", m, 1); c.poll(token, m, 0, 0, 0, 0) }, true},
 		"burst":                    {func(c *cluster) { c.poll(token, s, 0, 0, 0, 0, 0, 0) }, false},
@@ -76,7 +74,7 @@ func TestWhichRefusalsAreReported(t *testing.T) {
 		"slow scan of all peers":   {func(c *cluster) { c.poll(api.ReasonAddressRange, 30*s, 0, 1, 2) }, false},
 		"scan every half hour":     {func(c *cluster) { c.poll(api.ReasonAddressRange, 30*m, 0, 0, 0) }, false},
 		"TCP health check":         {func(c *cluster) { c.poll(api.ReasonBadProtocol, 10*s, 0, 0, 0, 0) }, false},
-		"has gone":                 {func(c *cluster) { c.poll(token, 15*s, 0, 0, 0); c.wait(46 * s) }, false},
+		"has gone":                 {func(c *cluster) { c.poll(token, 15*s, 0, 0, 0); time.Sleep(46 * s) }, false},
 		"served since":             {func(c *cluster) { c.poll(token, m, 0, 0, 0); c.poll("", s, 0) }, false},
 		"served since, other peer": {func(c *cluster) { c.poll(token, m, 0, 0, 0); c.poll("", s, 1) }, false},
 		"one peer of two serves it": {func(c *cluster) {
@@ -87,84 +85,95 @@ func TestWhichRefusalsAreReported(t *testing.T) {
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t)
-			test.run(c)
-			if got := clients.Summarize(c.ask); len(got.Refusals) > 0 != test.reported || got.RefusalsIncomplete {
-				t.Errorf("got %+v for %+v", got, clients.Collect(clients.Query{}, c.ask).Clients)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t)
+				test.run(c)
+				if got := clients.Summarize(c.ask); len(got.Refusals) > 0 != test.reported || got.RefusalsIncomplete {
+					t.Errorf("got %+v for %+v", got, clients.Collect(clients.Query{}, c.ask).Clients)
+				}
+			})
 		})
 	}
 }
 
 func TestMerge(t *testing.T) {
-	c := newCluster(t)
-	c.peers[2].Record(consumer("10.0.0.2", "audit"), api.ResultFound, "")
-	c.poll(api.ReasonNoToken, time.Minute, 0, 1, 0)
-	c.wait(time.Second)
-	want := api.Client{
-		ClientID: consumer("10.0.0.1", "orders"), Result: api.ResultRefused, Reason: api.ReasonNoToken, Requests: 3,
-		SinceMS: 121_000, LastMS: 1000, Active: true, Persistent: true,
-		Peers: []string{"a", "b"}, RefusedBy: []string{"a", "b"},
-	}
-	if got := clients.Collect(clients.Query{}, c.ask); len(got.Clients) != 2 || !got.Complete || got.Truncated ||
-		!reflect.DeepEqual(got.Clients[0], want) || got.Clients[1].Active {
-		t.Errorf("got %+v", got)
-	}
-	for _, q := range []clients.Query{{Topic: "audit"}, {Part: "AUD"}, {Part: "0.2"}, {Result: api.ResultFound}} {
-		if got := clients.Collect(q, c.ask).Clients; len(got) != 1 || got[0].Topic != "audit" {
-			t.Errorf("%+v: got %+v", q, got)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.peers[2].Record(consumer("10.0.0.2", "audit"), api.ResultFound, "")
+		c.poll(api.ReasonNoToken, time.Minute, 0, 1, 0)
+		time.Sleep(time.Second)
+		want := api.Client{
+			ClientID: consumer("10.0.0.1", "orders"), Result: api.ResultRefused, Reason: api.ReasonNoToken, Requests: 3,
+			SinceMS: 121_000, LastMS: 1000, Active: true, Persistent: true,
+			Peers: []string{"a", "b"}, RefusedBy: []string{"a", "b"},
 		}
-	}
-	c.wait(time.Hour)
-	if got := clients.Collect(clients.Query{}, c.ask); len(got.Clients) > 0 || !got.Complete {
-		t.Errorf("after an hour: %+v", got)
-	}
+		if got := clients.Collect(clients.Query{}, c.ask); len(got.Clients) != 2 || !got.Complete || got.Truncated ||
+			!reflect.DeepEqual(got.Clients[0], want) || got.Clients[1].Active {
+			t.Errorf("got %+v", got)
+		}
+		for _, q := range []clients.Query{{Topic: "audit"}, {Part: "AUD"}, {Part: "0.2"}, {Result: api.ResultFound}} {
+			if got := clients.Collect(q, c.ask).Clients; len(got) != 1 || got[0].Topic != "audit" {
+				t.Errorf("%+v: got %+v", q, got)
+			}
+		}
+		time.Sleep(time.Hour)
+		if got := clients.Collect(clients.Query{}, c.ask); len(got.Clients) > 0 || !got.Complete {
+			t.Errorf("after an hour: %+v", got)
+		}
+	})
 }
 
 func TestLimitDoesNotHideALaterResult(t *testing.T) {
-	c := newCluster(t)
-	c.poll(api.ReasonNoToken, time.Minute, 0, 0, 0)
-	c.poll("", time.Second, 1)
-	c.peers[1].Record(consumer("10.0.0.2", "audit"), api.ResultFound, "")
-	got := clients.Collect(clients.Query{Limit: 1}, c.ask)
-	if !got.Truncated || len(got.Clients) != 1 || got.Clients[0].Result != api.ResultFound {
-		t.Errorf("got %+v", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.poll(api.ReasonNoToken, time.Minute, 0, 0, 0)
+		c.poll("", time.Second, 1)
+		c.peers[1].Record(consumer("10.0.0.2", "audit"), api.ResultFound, "")
+		got := clients.Collect(clients.Query{Limit: 1}, c.ask)
+		if !got.Truncated || len(got.Clients) != 1 || got.Clients[0].Result != api.ResultFound {
+			t.Errorf("got %+v", got)
+		}
+	})
 }
 
 func TestFloodEvictsNoServedClientAndIsReported(t *testing.T) {
-	c := newCluster(t)
-	c.poll("", time.Second, 0)
-	for i := range 6000 {
-		c.peers[0].Record(consumer("10.0.0.2", fmt.Sprint(i)), api.ResultUnknownTopic, "")
-		c.peers[0].Record(consumer("10.0.0.3", fmt.Sprint(i)), api.ResultRefused, api.ReasonNoToken)
-	}
-	if got := clients.Collect(clients.Query{}, c.ask); got.Complete || !got.Truncated ||
-		got.Sources[0].Coverage != api.CoverageOverflow || !clients.Summarize(c.ask).RefusalsIncomplete {
-		t.Errorf("sources %+v, truncated %v", got.Sources, got.Truncated)
-	}
-	if got := clients.Collect(clients.Query{Result: api.ResultFound}, c.ask); len(got.Clients) != 1 || !got.Complete {
-		t.Errorf("got %+v", got)
-	}
-	if c.wait(11 * time.Minute); clients.Summarize(c.ask).RefusalsIncomplete || c.peers[0].Refusing() {
-		t.Error("a flood that has ended still affects the status")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.poll("", time.Second, 0)
+		for i := range 6000 {
+			c.peers[0].Record(consumer("10.0.0.2", fmt.Sprint(i)), api.ResultUnknownTopic, "")
+			c.peers[0].Record(consumer("10.0.0.3", fmt.Sprint(i)), api.ResultRefused, api.ReasonNoToken)
+		}
+		if got := clients.Collect(clients.Query{}, c.ask); got.Complete || !got.Truncated ||
+			got.Sources[0].Coverage != api.CoverageOverflow || !clients.Summarize(c.ask).RefusalsIncomplete {
+			t.Errorf("sources %+v, truncated %v", got.Sources, got.Truncated)
+		}
+		got := clients.Collect(clients.Query{Result: api.ResultFound}, c.ask)
+		if len(got.Clients) != 1 || !got.Complete {
+			t.Errorf("got %+v", got)
+		}
+		if time.Sleep(11 * time.Minute); clients.Summarize(c.ask).RefusalsIncomplete || c.peers[0].Refusing() {
+			t.Error("a flood that has ended still affects the status")
+		}
+	})
 }
 
 func TestHealthCheckDoesNotHideARefusedHost(t *testing.T) {
-	c := newCluster(t)
-	for range 3 {
-		c.wait(15 * time.Second)
-		c.peers[0].Refuse(api.ClientPeer, "10.0.0.1", api.ReasonCertificate)
-		c.peers[0].Refuse(api.ClientPeer, "10.0.0.1", api.ReasonBadProtocol)
-	}
-	if got := clients.Summarize(c.ask).Refusals; len(got) != 1 || got[0].Reason != api.ReasonCertificate {
-		t.Errorf("got %+v", got)
-	}
-	c.peers[0].Admit(api.ClientPeer, "10.0.0.1")
-	if got := clients.Collect(clients.Query{}, c.ask).Clients; len(got) > 0 {
-		t.Errorf("after it was admitted: %+v", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		for range 3 {
+			time.Sleep(15 * time.Second)
+			c.peers[0].Refuse(api.ClientPeer, "10.0.0.1", api.ReasonCertificate)
+			c.peers[0].Refuse(api.ClientPeer, "10.0.0.1", api.ReasonBadProtocol)
+		}
+		if got := clients.Summarize(c.ask).Refusals; len(got) != 1 || got[0].Reason != api.ReasonCertificate {
+			t.Errorf("got %+v", got)
+		}
+		c.peers[0].Admit(api.ClientPeer, "10.0.0.1")
+		if got := clients.Collect(clients.Query{}, c.ask).Clients; len(got) > 0 {
+			t.Errorf("after it was admitted: %+v", got)
+		}
+	})
 }
 
 func TestForeignTextIsBounded(t *testing.T) {
@@ -194,7 +203,7 @@ func BenchmarkMemory(b *testing.B) {
 	}
 	results := []api.ClientResult{api.ResultFound, api.ResultUnknownTopic, api.ResultRefused}
 	for b.Loop() {
-		before, r := inUse(), clients.NewRecorder(time.Now)
+		before, r := inUse(), clients.NewRecorder()
 		for i := range 1_000_000 {
 			address := netip.MustParseAddr("2001:1db8:1111:2222:3333:4444:5555:6666").As16()
 			address[13], address[14], address[15] = byte(i>>16), byte(i>>8), byte(i)
@@ -210,15 +219,17 @@ func BenchmarkMemory(b *testing.B) {
 }
 
 func TestDisallowedNSQDHostsAreThoseThatStillTry(t *testing.T) {
-	c := newCluster(t)
-	r := c.peers[0]
-	r.Refuse(api.ClientNSQD, "192.0.2.1", api.ReasonAddressRange)
-	c.now = c.now.Add(30 * time.Second)
-	r.Refuse(api.ClientNSQD, "192.0.2.2", api.ReasonAddressRange)
-	r.Refuse(api.ClientNSQD, "192.0.2.3", api.ReasonBadProtocol)
-	r.Refuse(api.ClientHTTP, "192.0.2.4", api.ReasonAddressRange)
-	c.now = c.now.Add(30 * time.Second)
-	if got := r.DisallowedNSQDHosts(); len(got) != 1 || !got["192.0.2.2"] {
-		t.Errorf("the hosts are %v", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		r := c.peers[0]
+		r.Refuse(api.ClientNSQD, "192.0.2.1", api.ReasonAddressRange)
+		time.Sleep(30 * time.Second)
+		r.Refuse(api.ClientNSQD, "192.0.2.2", api.ReasonAddressRange)
+		r.Refuse(api.ClientNSQD, "192.0.2.3", api.ReasonBadProtocol)
+		r.Refuse(api.ClientHTTP, "192.0.2.4", api.ReasonAddressRange)
+		time.Sleep(30 * time.Second)
+		if got := r.DisallowedNSQDHosts(); len(got) != 1 || !got["192.0.2.2"] {
+			t.Errorf("the hosts are %v", got)
+		}
+	})
 }

@@ -31,7 +31,6 @@ const (
 
 // Recorder holds one peer's records. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
-	now     func() time.Time
 	started time.Time // All times of records are durations since started.
 	seed    maphash.Seed
 
@@ -60,15 +59,15 @@ type record struct {
 	interval    time.Duration // interval is the longest time between two of the requests.
 }
 
-// NewRecorder returns an empty Recorder that reads the time from now.
-func NewRecorder(now func() time.Time) *Recorder {
+// NewRecorder returns an empty Recorder.
+func NewRecorder() *Recorder {
 	return &Recorder{
-		now: now, started: now(), seed: maphash.MakeSeed(), byKey: map[uint64]*list.Element{},
+		started: time.Now(), seed: maphash.MakeSeed(), byKey: map[uint64]*list.Element{},
 		served: pool{capacity: maxServed}, unknown: pool{capacity: maxUnknown}, refused: pool{capacity: maxRefused},
 	}
 }
 
-func (r *Recorder) elapsed() time.Duration { return r.now().Sub(r.started) }
+func (r *Recorder) elapsed() time.Duration { return time.Since(r.started) }
 
 // key hashes an ID, so that a lookup need not compare strings while it holds the lock. A collision would merge two
 // clients, but the seed is secret and the records are few.

@@ -5,7 +5,6 @@ import (
 	"net"
 	"testing"
 	"testing/iotest"
-	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
@@ -19,7 +18,7 @@ func TestSniffPassesOtherTrafficUnchanged(t *testing.T) {
 				_, _ = io.WriteString(client, sent)
 				_ = client.Close()
 			}()
-			r := clients.NewRecorder(time.Now)
+			r := clients.NewRecorder()
 			got, err := io.ReadAll(reader(clients.Sniff(server, func(start []byte) error {
 				return r.CheckPort(api.ClientNSQD, server.RemoteAddr(), start)
 			})))

@@ -88,7 +88,7 @@ func (p *peer) open() {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.clients = clients.NewRecorder(time.Now)
+	p.clients = clients.NewRecorder()
 	observer := status.NewObserver(p.clients)
 	p.cfg.Dir, p.cfg.Observer = dir, observer
 	p.node = cluster.New(p.cfg)
