@@ -7,7 +7,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// A repair row is in one of three states. docs/dev/registry.md shows the transitions.
+// A repair row is in one of three states. docs/dev/repair.md shows the transitions.
 //
 //	requested  A peer has asked for the repair. The row lasts while the topic is bare and has a gap.
 //	pausing    A leader may have paused the topic. The row lasts until a leader commits that it is unpaused.
