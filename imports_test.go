@@ -60,7 +60,8 @@ var arrows = map[string][]string{
 	"cluster/offline": {"fsm", "store", "registry"},
 	"cluster/orphans": {"store", "registry"},
 	"cluster/membership": {
-		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp", "internal/netstack",
+		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
+		"internal/netstack",
 	},
 	// cluster is consensus and membership. It reaches the status and the duties only as its Application.
 	"cluster": {

@@ -60,6 +60,9 @@ func TestPeerWithAFullDiskIsSidelinedOnlyWhileAnotherServes(t *testing.T) {
 			}
 			return nil
 		})
+		if !peers[0].Local().DiskFull || peers[1].Local().DiskFull {
+			t.Error("the peers do not report which disk is full")
+		}
 		peers[1].FillDisk()
 		peers[2].FillDisk()
 		if peers[0].IsSidelined(t.Context()) {

@@ -58,7 +58,7 @@ func TestPeerIsNotReadyBeforeItListensForNSQDs(t *testing.T) {
 		checked = true
 	}})
 
-	d := newDaemon(cfg, hostEnvironment(), log, func(err error) { t.Errorf("fatal: %v", err) })
+	d := newHostDaemon(t, cfg, log)
 	if err := d.start(); err != nil {
 		t.Fatal(err)
 	}

@@ -43,9 +43,14 @@ func hostEnvironment() environment {
 	return processEnvironment(slog.New(slog.DiscardHandler), func() uint64 { return 0 })
 }
 
+// newHostDaemon returns a daemon on the kernel's sockets, whose exit fails the test.
+func newHostDaemon(t *testing.T, cfg *config.Config, log *logging.Logger) *daemon {
+	return newDaemon(cfg, hostEnvironment(), log, func(err error) { t.Errorf("fatal: %v", err) })
+}
+
 func startDaemon(t *testing.T, cfg *config.Config) (*daemon, error) {
 	t.Helper()
-	d := newDaemon(cfg, hostEnvironment(), logging.New(io.Discard, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newHostDaemon(t, cfg, logging.New(io.Discard, cfg))
 	return d, d.start()
 }
 
@@ -82,7 +87,7 @@ func TestListenLogLinesMatchNSQLookupd(t *testing.T) {
 	} {
 		cfg := loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format)
 		var logged syncBuffer
-		d := newDaemon(cfg, hostEnvironment(), logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+		d := newHostDaemon(t, cfg, logging.New(&logged, cfg))
 		if err := d.start(); err != nil {
 			t.Fatal(err)
 		}
@@ -305,7 +310,7 @@ func TestEvenBootstrapExpectLogsAWarning(t *testing.T) {
 			var out bytes.Buffer
 			cfg := loopbackOptions(t, t.TempDir()+"/data")
 			cfg.Node.BootstrapExpect = voters
-			d := newDaemon(cfg, hostEnvironment(), logging.New(&out, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+			d := newHostDaemon(t, cfg, logging.New(&out, cfg))
 			if err := d.start(); err != nil {
 				t.Fatal(err)
 			}

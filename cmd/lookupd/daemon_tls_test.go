@@ -166,7 +166,7 @@ func TestHTTPCertificateIsReloadedOnlyIfValid(t *testing.T) {
 	files := secretstest.WriteServer(t, dir, authority.Issue(t, secretstest.Host("localhost")))
 	cfg := loopbackOptions(t, dir+"/data", "-http-tls-cert="+files.Certificate, "-http-tls-key="+files.Key)
 	var logged syncBuffer
-	d := newDaemon(cfg, hostEnvironment(), logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newHostDaemon(t, cfg, logging.New(&logged, cfg))
 	if err := d.start(); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ func TestSlowV1ClientIsDisconnectedAtItsTimeout(t *testing.T) {
 }
 
 func TestLongPollEndsAfterAtMost60Seconds(t *testing.T) {
-	runCluster(t, 1, func(t *testing.T, c *testCluster) {
+	runCluster(t, 1, func(_ *testing.T, c *testCluster) {
 		p := c.peers[0]
 		c.startNSQD("nsqd")
 		time.Sleep(5 * time.Second)

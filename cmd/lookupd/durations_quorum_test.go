@@ -23,7 +23,7 @@ func (p *testPeer) timeRequest(path string, status int, least, most time.Duratio
 }
 
 func TestLookupWaitsForTheSuccessorOfAKilledLeader(t *testing.T) {
-	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+	runCluster(t, 3, func(_ *testing.T, c *testCluster) {
 		c.startNSQD("nsqd")
 		leader, followers := c.leader()
 		leader.kill()
@@ -32,7 +32,7 @@ func TestLookupWaitsForTheSuccessorOfAKilledLeader(t *testing.T) {
 }
 
 func TestLeaderIsReplacedAfterHalfASecondOfSilence(t *testing.T) {
-	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+	runCluster(t, 3, func(_ *testing.T, c *testCluster) {
 		c.startNSQD("nsqd")
 		leader, followers := c.leader()
 		c.Cut(leader.Host)
@@ -41,7 +41,7 @@ func TestLeaderIsReplacedAfterHalfASecondOfSilence(t *testing.T) {
 }
 
 func TestRequestsFailWithinASecondWithoutAQuorum(t *testing.T) {
-	runCluster(t, 2, func(t *testing.T, c *testCluster) {
+	runCluster(t, 2, func(_ *testing.T, c *testCluster) {
 		p := c.peers[0]
 		c.startNSQD("nsqd")
 		index := p.request(http.MethodGet, lookupPath, "").header.Get(api.HeaderIndex)

@@ -127,7 +127,7 @@ func TestCertificateOutOfDate(t *testing.T) {
 			}
 			cfg := loopbackOptions(t, dir+"/data", args...)
 			var logged syncBuffer
-			d := newDaemon(cfg, hostEnvironment(), logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+			d := newHostDaemon(t, cfg, logging.New(&logged, cfg))
 			if err := d.start(); err != nil {
 				t.Fatal(err)
 			}

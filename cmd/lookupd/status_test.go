@@ -277,7 +277,7 @@ func TestAdminRoutesExposeSettingsLogAndBundle(t *testing.T) {
 	}
 	cfg := loopbackOptions(t, dir+"/data", "-config="+configFile, "-admin-token-file="+tokenFile, "-log-level=WARN")
 	var logged syncBuffer
-	d := newDaemon(cfg, hostEnvironment(), logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newHostDaemon(t, cfg, logging.New(&logged, cfg))
 	if err := d.start(); err != nil {
 		t.Fatal(err)
 	}
@@ -348,7 +348,7 @@ func TestAdminRoutesExposeSettingsLogAndBundle(t *testing.T) {
 func TestLibrariesFollowLogLevelChanges(t *testing.T) {
 	var logged syncBuffer
 	cfg := loopbackOptions(t, t.TempDir()+"/data")
-	d := newDaemon(cfg, hostEnvironment(), logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newHostDaemon(t, cfg, logging.New(&logged, cfg))
 	if _, err := d.log.SetLogLevel("debug", "test"); err != nil {
 		t.Fatal(err)
 	}

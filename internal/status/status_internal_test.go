@@ -1,11 +1,15 @@
 package status
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 func TestClockOffsetExcludesTheTimeOfTheRequest(t *testing.T) {
@@ -23,5 +27,13 @@ func TestDetailsOfThePreviousReleaseGetTheirMissingFields(t *testing.T) {
 	d := new(Reporter).decodeDetails(cluster.PolledPeer{Response: &peerpb.StatusResponse{About: []byte(about)}})
 	if !d.DiskFull || !d.Coverage.First[0].Shared {
 		t.Errorf("got disk_full %t and %+v", d.DiskFull, d.Coverage)
+	}
+}
+
+func TestRefusedOldPeerIsNotSaidToBeSilent(t *testing.T) {
+	refusal := fmt.Errorf("dial: %w", &transport.OldPeerError{Node: "c-00000001", Version: "0.5.4"})
+	p := peerStatus(cluster.PolledPeer{ID: "c-00000001", Err: refusal}, details{}, statusRound{})
+	if p.Health != api.HealthDown || !strings.Contains(p.Error, "it has 0.5.4: upgrade it") {
+		t.Errorf("the peer is %s: %s", p.Health, p.Error)
 	}
 }

@@ -37,7 +37,8 @@ func Handler(peer *prometheus.Registry) http.Handler {
 // ExportLibraries adds the metrics of Raft and memberlist to those of the process. Only main may call it, because the
 // libraries have one sink for all peers in a process, and its summaries cannot follow more than one clock.
 func ExportLibraries() error {
-	return errors.Join(registerLibraries(prometheus.DefaultRegisterer), registerRaftBoltDB(prometheus.DefaultRegisterer))
+	process := prometheus.DefaultRegisterer
+	return errors.Join(registerLibraries(process), registerRaftBoltDB(process))
 }
 
 // registerLibraries exports the metrics of Raft and memberlist, which report to the global sink of go-metrics.
