@@ -58,7 +58,10 @@ func threePeers(address string) *api.Status {
 				Name: "c", ID: "c-00000003", Role: api.RoleVoter, Health: api.HealthOK,
 				Address: "10.0.0.3:4162", HTTPAddress: address,
 				Version: "0.2.0", Lag: 900, FreeDisk: 100 << 20,
-				Security: &api.Security{PeerTLS: true, GossipKey: true, CertificateEnds: 1_000_000_000},
+				Security: &api.Security{
+					PeerTLS: true, GossipKey: true, CertificateEnds: 1_000_000_000,
+					Certificates: []api.Certificate{{Setting: api.PeerCertificate, Ends: 1_000_000_000}},
+				},
 			},
 		},
 	}
