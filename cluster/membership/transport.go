@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	metrics "github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 
 	"github.com/lookupd/lookupd/internal/periodic"
@@ -104,6 +105,8 @@ func (t *transport) receivePackets(ctx context.Context) {
 			t.backOff(ctx, err)
 			continue
 		}
+		// memberlist counts what it sends, and leaves this counter to its transport.
+		metrics.IncrCounter([]string{"memberlist", "udp", "received"}, float32(n))
 		if n == 0 || t.refusesAll() {
 			continue
 		}
