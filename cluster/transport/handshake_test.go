@@ -74,18 +74,19 @@ func TestHandshakeRefuses(t *testing.T) {
 		"raft with whoever":            {hello(func(h *peerpb.Hello) { h.To, h.Kind = "", peerpb.Kind_KIND_RAFT }), peerpb.Refusal_REFUSAL_WRONG_PEER},
 		"fresh raft":                   {hello(func(h *peerpb.Hello) { h.ClusterId, h.Kind = "", peerpb.Kind_KIND_RAFT }), peerpb.Refusal_REFUSAL_NO_CLUSTER},
 		"R10 removed peer":             {hello(func(h *peerpb.Hello) { h.From = "gone-00000009" }), peerpb.Refusal_REFUSAL_REMOVED},
+		"too old":                      {hello(func(h *peerpb.Hello) { h.MinProtocol, h.MaxProtocol = 0, 0 }), peerpb.Refusal_REFUSAL_PROTOCOL_VERSION},
+		"no id":                        {hello(func(h *peerpb.Hello) { h.From = "" }), peerpb.Refusal_REFUSAL_MALFORMED},
+		"long id":                      {hello(func(h *peerpb.Hello) { h.From = strings.Repeat("x", 129) }), peerpb.Refusal_REFUSAL_MALFORMED},
+		"unknown kind":                 {hello(func(h *peerpb.Hello) { h.Kind = 77 }), peerpb.Refusal_REFUSAL_MALFORMED},
+		"no run id":                    {hello(func(h *peerpb.Hello) { h.RunId = nil }), peerpb.Refusal_REFUSAL_MALFORMED},
+		"long run id":                  {hello(func(h *peerpb.Hello) { h.RunId = make([]byte, 17) }), peerpb.Refusal_REFUSAL_MALFORMED},
+		"my id, my epoch":              {hello(func(h *peerpb.Hello) { h.From, h.Epoch = "a-00000001", 7 }), peerpb.Refusal_REFUSAL_DUPLICATE_ID},
+		"my id, other epoch":           {hello(func(h *peerpb.Hello) { h.From, h.Epoch = "a-00000001", 8 }), peerpb.Refusal_REFUSAL_WRONG_PEER},
+
 		"too new": {
 			hello(func(h *peerpb.Hello) { h.MinProtocol, h.MaxProtocol = 8, 9 }),
 			peerpb.Refusal_REFUSAL_PROTOCOL_VERSION,
 		},
-		"too old":            {hello(func(h *peerpb.Hello) { h.MinProtocol, h.MaxProtocol = 0, 0 }), peerpb.Refusal_REFUSAL_PROTOCOL_VERSION},
-		"no id":              {hello(func(h *peerpb.Hello) { h.From = "" }), peerpb.Refusal_REFUSAL_MALFORMED},
-		"long id":            {hello(func(h *peerpb.Hello) { h.From = strings.Repeat("x", 129) }), peerpb.Refusal_REFUSAL_MALFORMED},
-		"unknown kind":       {hello(func(h *peerpb.Hello) { h.Kind = 77 }), peerpb.Refusal_REFUSAL_MALFORMED},
-		"no run id":          {hello(func(h *peerpb.Hello) { h.RunId = nil }), peerpb.Refusal_REFUSAL_MALFORMED},
-		"long run id":        {hello(func(h *peerpb.Hello) { h.RunId = make([]byte, 17) }), peerpb.Refusal_REFUSAL_MALFORMED},
-		"my id, my epoch":    {hello(func(h *peerpb.Hello) { h.From, h.Epoch = "a-00000001", 7 }), peerpb.Refusal_REFUSAL_DUPLICATE_ID},
-		"my id, other epoch": {hello(func(h *peerpb.Hello) { h.From, h.Epoch = "a-00000001", 8 }), peerpb.Refusal_REFUSAL_WRONG_PEER},
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn := dialRaw(t, n.Addr())
