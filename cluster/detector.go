@@ -94,9 +94,11 @@ func (d *failureDetector) roles() map[registry.NodeID]api.Role {
 		}
 	}
 	for _, server := range d.raft.GetConfiguration().Configuration().Servers {
-		if roles[registry.NodeID(server.ID)] = api.RoleNonVoter; server.Suffrage == raft.Voter {
-			roles[registry.NodeID(server.ID)] = api.RoleVoter
+		role := api.RoleNonVoter
+		if server.Suffrage == raft.Voter {
+			role = api.RoleVoter
 		}
+		roles[registry.NodeID(server.ID)] = role
 	}
 	return roles
 }

@@ -65,7 +65,8 @@ func (u *formatUpgrader) raise(ctx context.Context) error {
 		if status.Format == 0 { // A starting peer reports no format.
 			continue
 		}
-		if responded = append(responded, id); status.Format < oldest.Format {
+		responded = append(responded, id)
+		if status.Format < oldest.Format {
 			oldest = status
 		}
 	}

@@ -109,7 +109,9 @@ func (n *Network) Cut(group ...*Host) {
 // CutLinks drops all packets between a host and some others, until Heal.
 func (n *Network) CutLinks(host *Host, others ...*Host) {
 	n.cut(func(f flow) bool {
-		return f.from == host && slices.Contains(others, f.to) || f.to == host && slices.Contains(others, f.from)
+		isOutbound := f.from == host && slices.Contains(others, f.to)
+		isInbound := f.to == host && slices.Contains(others, f.from)
+		return isOutbound || isInbound
 	})
 }
 
@@ -147,7 +149,8 @@ func (n *Network) reviewConnsLocked() {
 // passesLocked reports whether the packets of a flow arrive.
 func (n *Network) passesLocked(f flow) bool {
 	isCut := slices.ContainsFunc(n.cuts, func(drops func(flow) bool) bool { return drops(f) })
-	return f.from == f.to || f.to != nil && !isCut
+	isLocal, hasRoute := f.from == f.to, f.to != nil && !isCut
+	return isLocal || hasRoute
 }
 
 // latencyLocked returns how long data takes between two hosts.

@@ -212,7 +212,8 @@ func (n *NSQD) Delete(topic, channel string) {
 			n.notifyLocked("UNREGISTER", topic, name)
 		}
 	}
-	if channel == "" || registry.IsEphemeral(topic) && len(t.channels) == 0 {
+	goesWithLastChannel := registry.IsEphemeral(topic) && len(t.channels) == 0
+	if channel == "" || goesWithLastChannel {
 		delete(n.topics, topic)
 		n.notifyLocked("UNREGISTER", topic, "")
 	}
