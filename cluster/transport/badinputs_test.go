@@ -20,13 +20,11 @@ import (
 // TestBadInputs covers misbehaving peers that a table of bytes cannot describe.
 func TestBadInputs(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
-		"R3 silent handshakes wait for their turn": handshakesUnderWay,
-		"R3 1,000 silent connections":              silentConnections,
-		"R7 more bytes than said":                  longSnapshot,
-		"R8 entry with a wrong checksum":           damagedEntry,
-		"D10 epoch that goes back":                 epochs,
-		"R10 election at once":                     electionAtOnce,
-		"R11 moved peer is resolved again":         redialAtNewAddress,
+		"R7 more bytes than said":          longSnapshot,
+		"R8 entry with a wrong checksum":   damagedEntry,
+		"D10 epoch that goes back":         epochs,
+		"R10 election at once":             electionAtOnce,
+		"R11 moved peer is resolved again": redialAtNewAddress,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -64,7 +62,7 @@ func longSnapshot(t *testing.T) {
 // what it likes.
 func rawRaft(t *testing.T, n *transport.Network) net.Conn {
 	t.Helper()
-	conn := dialRaw(t, n.Addr())
+	conn := dialRaw(t, n)
 	if err := transport.WriteHello(conn, hello(func(h *peerpb.Hello) { h.Kind = peerpb.Kind_KIND_RAFT })); err != nil {
 		t.Fatal(err)
 	}

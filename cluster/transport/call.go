@@ -42,7 +42,7 @@ type request = struct {
 // ErrRejected mean that the peer did not execute the call. After any other error it
 // may have done so, or may still do it.
 func (n *Network) Call(ctx context.Context, to registry.NodeID, req, resp proto.Message) error {
-	ctx, cancel := context.WithTimeout(ctx, n.timings.call)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c, err := n.clientOf(to)
 	if err != nil {
@@ -70,7 +70,7 @@ func (n *Network) Call(ctx context.Context, to registry.NodeID, req, resp proto.
 		err = call.Error
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			time.AfterFunc(n.timings.grace, func() { // a peer that works answers each call by its deadline
+			time.AfterFunc(responseGrace, func() { // a peer that works answers each call by its deadline
 				select {
 				case <-done:
 				default:
@@ -102,12 +102,12 @@ func (n *Network) clientOf(node registry.NodeID) (*client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	fresh := n.cfg.ClusterID() == ""
-	if c := n.clients[node]; c != nil && !c.ended(n.timings.redial) {
+	if c := n.clients[node]; c != nil && !c.ended() {
 		if c.fresh == fresh {
 			return c, nil
 		}
 		// Only a handshake between members records their epochs, so a peer that has joined dials again.
-		time.AfterFunc(n.timings.retire, c.close)
+		time.AfterFunc(retireGrace, c.close)
 	}
 	if n.disconnected {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, ErrClosed)
@@ -128,14 +128,14 @@ func (n *Network) clientOf(node registry.NodeID) (*client, error) {
 }
 
 // ended reports whether the next call needs another client.
-func (c *client) ended(redial time.Duration) bool {
+func (c *client) ended() bool {
 	select {
 	case <-c.ready:
 	default:
 		return false
 	}
 	if c.err != nil {
-		return time.Since(c.since) >= redial
+		return time.Since(c.since) >= redialBackoff
 	}
 	return c.conn.ctx.Err() != nil || c.conn.retired.Load()
 }
@@ -204,7 +204,7 @@ func (s *service) Call(in *request, out *[]byte) error {
 		return fmt.Errorf("unreadable message: %w", err)
 	}
 	ctx := context.WithValue(s.conn.ctx, fromKey{}, s.conn.node)
-	ctx, cancel := context.WithTimeout(ctx, min(in.Timeout, s.network.timings.call))
+	ctx, cancel := context.WithTimeout(ctx, min(in.Timeout, callTimeout))
 	defer cancel()
 	answer := s.network.cfg.Handler.Answer(ctx, message)
 	if answer == nil {

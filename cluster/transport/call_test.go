@@ -18,6 +18,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -173,23 +174,27 @@ func TestUnreachable(t *testing.T) {
 }
 
 func TestFailedDialIsNotTriedAgainAtOnce(t *testing.T) {
-	known := newAddresses()
-	a := transport.New(transport.Config{
-		Node: "a-00000001", ClusterID: func() string { return cluster }, Resolve: known.resolve,
-	})
-	a.SetTimings(0, time.Hour, 0)
-	t.Cleanup(func() { _ = a.Close() })
-	ctx := within(t, soon)
-	if _, err := forward(ctx, a, "b-00000002", "x"); !errors.Is(err, transport.ErrUnreachable) {
-		t.Fatalf("got %v", err)
-	}
-	known.open(t, "b-00000002", &handler{})
-	if _, err := forward(ctx, a, "b-00000002", "x"); !errors.Is(err, transport.ErrUnreachable) {
-		t.Fatalf("got %v", err)
-	}
-	a.CloseConnections("b-00000002") // its address changed
-	if _, err := forward(ctx, a, "b-00000002", "x"); err != nil {
-		t.Fatalf("got %v", err)
+	for name, retry := range map[string]func(*transport.Network){
+		"after the backoff": func(*transport.Network) { time.Sleep(time.Millisecond) },
+		"at a new address":  func(a *transport.Network) { a.CloseConnections(nodeB) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+				a, ctx := known.open(t, nodeA, &handler{}), within(t, soon)
+				if _, err := forward(ctx, a, nodeB, "x"); !errors.Is(err, transport.ErrUnreachable) {
+					t.Fatalf("got %v", err)
+				}
+				known.open(t, nodeB, &handler{})
+				time.Sleep(redialBackoff - time.Millisecond)
+				if _, err := forward(ctx, a, nodeB, "x"); !errors.Is(err, transport.ErrUnreachable) {
+					t.Fatalf("during the backoff: got %v", err)
+				}
+				retry(a)
+				if _, err := forward(ctx, a, nodeB, "x"); err != nil {
+					t.Fatalf("got %v", err)
+				}
+			})
+		})
 	}
 }
 
@@ -252,34 +257,51 @@ func TestCallEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestHungPeer talks to a peer that shakes hands and then does nothing, as one
-// stopped by a signal does.
+// A peer that a signal has stopped keeps its connections open, and responds to nothing.
 func TestHungPeer(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		const callTimeout, responseGrace = 30 * time.Second, 5 * time.Second
+		a := known.open(t, nodeA, &handler{})
+		addr, shaken := shakesHands(t, known)
+		known.set(nodeB, addr)
+		for range 2 {
+			begin := time.Now()
+			if _, err := forward(t.Context(), a, nodeB, "x"); !errors.Is(err, transport.ErrUnknownOutcome) {
+				t.Fatalf("got %v", err)
+			}
+			expectElapsed(t, begin, callTimeout, "the call has returned")
+			testutil.Receive(t, shaken, "a new connection")
+			time.Sleep(responseGrace - time.Millisecond)
+			before := len(a.Connections())
+			time.Sleep(2 * time.Millisecond)
+			if after := len(a.Connections()); before != 1 || after != 0 {
+				t.Fatalf("%d connections were open before the grace has ended, and %d after it", before, after)
+			}
+		}
+	})
+}
+
+// Only the kernel's sockets have buffers that fill up.
+func TestCallReturnsWhileItsRequestIsBlocked(t *testing.T) {
 	t.Parallel()
 	known := newAddresses()
-	a := known.open(t, "a-00000001", &handler{})
-	a.SetTimings(0, 0, 100*time.Millisecond)
-	addr, shaken := shakesHands(t)
-	known.set("b-00000002", addr)
-
-	batch := strings.Repeat("x", 1<<20) // sockets fill up soon
-	for connections := 0; connections < 3; {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	a := known.open(t, nodeA, &handler{})
+	addr, shaken := shakesHands(t, known)
+	known.set(nodeB, addr)
+	batch := strings.Repeat("x", 1<<20)
+	for sent := 0; sent < 16; {
 		begin := time.Now()
-		_, err := forward(ctx, a, "b-00000002", batch)
-		cancel()
-		if took := time.Since(begin); took > soon/2 {
+		_, err := forward(within(t, 20*time.Millisecond), a, nodeB, batch)
+		if took := time.Since(begin); took >= 5*time.Second { // The connection would be closed by then.
 			t.Fatalf("a call of 20 ms took %v", took)
 		}
-		if !errors.Is(err, transport.ErrUnknownOutcome) && !errors.Is(err, transport.ErrUnreachable) {
+		if errors.Is(err, transport.ErrUnknownOutcome) {
+			sent++
+		} else if !errors.Is(err, transport.ErrUnreachable) {
 			t.Fatalf("got %v", err)
 		}
-		select {
-		case <-shaken: // the one before was given up
-			connections++
-		default:
-		}
 	}
+	testutil.Receive(t, shaken, "a connection")
 }
 
 // TestGivenUpCallIsFreedByItsAnswer: a leader that confirms its term waits for
@@ -320,12 +342,9 @@ func TestGivenUpCallIsFreedByItsAnswer(t *testing.T) {
 }
 
 // shakesHands tells of each connection on which it shook hands.
-func shakesHands(t *testing.T) (addr string, shaken <-chan struct{}) {
+func shakesHands(t *testing.T, known *addresses) (addr string, shaken <-chan struct{}) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := known.listen(t)
 	each, done := make(chan struct{}, 100), make(chan struct{})
 	go func() {
 		defer close(done)

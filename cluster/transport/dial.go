@@ -36,7 +36,7 @@ func (n *Network) dial(ctx context.Context, to registry.NodeID, kind peerpb.Kind
 	if !ok {
 		return nil, fmt.Errorf("%w: no address of %s is known", ErrUnreachable, to)
 	}
-	deadline := time.Now().Add(n.timings.handshake)
+	deadline := time.Now().Add(handshakeTimeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	queue := n.candidates(ctx, to, advertised)
 	attempts, pending := make(chan attempt), 0
@@ -53,7 +53,7 @@ func (n *Network) dial(ctx context.Context, to registry.NodeID, kind peerpb.Kind
 		var slow <-chan time.Time
 		if len(queue) > 0 {
 			go func(c candidate) { attempts <- n.connect(ctx, c) }(queue[0])
-			queue, pending, slow = queue[1:], pending+1, time.After(n.timings.fallback)
+			queue, pending, slow = queue[1:], pending+1, time.After(fallbackDelay)
 		}
 		var a attempt
 		select {
@@ -91,7 +91,7 @@ func (n *Network) candidates(ctx context.Context, to registry.NodeID, advertised
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil {
 		return []candidate{byName}
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.timings.resolve)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	resolved, err := n.cfg.Stack.LookupHost(ctx, host)
 	ips := slices.Concat(resolved, n.conns.sourceIPs(to))
@@ -126,7 +126,7 @@ func (cs *conns) sourceIPs(node registry.NodeID) (ips []string) {
 }
 
 func (n *Network) connect(ctx context.Context, c candidate) attempt {
-	dialer := net.Dialer{Timeout: n.timings.connect, KeepAliveConfig: keepAlive}
+	dialer := net.Dialer{Timeout: connectTimeout, KeepAliveConfig: keepAlive}
 	a := attempt{candidate: c}
 	a.conn, a.err = n.cfg.Stack.Dial(ctx, dialer, "tcp", c.address)
 	return a

@@ -3,9 +3,9 @@ package transport
 import (
 	"io"
 	"net"
-	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/netstack"
 )
 
 // Wire parts of the handshake, for tests that speak it by hand.
@@ -25,22 +25,8 @@ const (
 	MaxHandshakes         = maxHandshakes
 )
 
-// SetTimings shortens what tests wait for; zero keeps a time. Before Open only.
-func (n *Network) SetTimings(handshake, redial, grace time.Duration) {
-	for _, t := range []struct {
-		to    *time.Duration
-		value time.Duration
-	}{{&n.timings.handshake, handshake}, {&n.timings.redial, redial}, {&n.timings.grace, grace}} {
-		if t.value != 0 {
-			*t.to = t.value
-		}
-	}
-}
-
-// SetRenewal shortens the times of certificates and connections. Before Open only.
-func (n *Network) SetRenewal(renew, age, retire time.Duration) {
-	n.timings.renew, n.timings.age, n.timings.retire = renew, age, retire
-}
+// Stack returns the network stack of n's host.
+func (n *Network) Stack() netstack.Stack { return n.cfg.Stack }
 
 // HandshakesUnderWay counts those of connections that came in.
 func (n *Network) HandshakesUnderWay() int { return len(n.arrivals.turns) }

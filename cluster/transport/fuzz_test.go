@@ -147,7 +147,6 @@ func openInside(f *testing.F, change func(*transport.Config)) *transport.Network
 	}
 	change(&cfg)
 	n := transport.New(cfg)
-	n.SetTimings(time.Hour, 0, 0) // a slow machine is none of the inputs
 	if err := n.Open(); err != nil {
 		f.Fatal(err)
 	}

@@ -290,7 +290,7 @@ func damagedEntry(t *testing.T) {
 func TestDisconnectBeforeShutdown(t *testing.T) {
 	t.Parallel()
 	known := newAddresses()
-	addr, shaken := shakesHands(t)
+	addr, shaken := shakesHands(t, known)
 	known.set("b-00000002", addr)
 	ids := []registry.NodeID{"a-00000001", "b-00000002", "c-00000003"}
 	patient := func(c *transport.Config) { c.RaftTimeout = soon }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -42,7 +42,7 @@ func TestOnlyRaftConnectionsShowWhichMemberIsExpected(t *testing.T) {
 		c.OnWrongPeer = func(_ string, id registry.NodeID) { expected <- id }
 	})
 	for kind, to := range map[peerpb.Kind]string{peerpb.Kind_KIND_CALLS: "stranger", peerpb.Kind_KIND_RAFT: "member"} {
-		conn := dialRaw(t, n.Addr())
+		conn := dialRaw(t, n)
 		if err := transport.WriteHello(conn, hello(func(h *peerpb.Hello) { h.Kind, h.To = kind, to })); err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +89,7 @@ func TestHandshakeRefuses(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := dialRaw(t, n.Addr())
+			conn := dialRaw(t, n)
 			if err := transport.WriteHello(conn, c.hello); err != nil {
 				t.Fatal(err)
 			}
@@ -112,7 +112,7 @@ func TestHandshakeRefuses(t *testing.T) {
 
 func TestHandshakeRefusesFreshPeerOfRaft(t *testing.T) {
 	n := newAddresses().open(t, "a-00000001", &handler{}, inCluster(""))
-	conn := dialRaw(t, n.Addr())
+	conn := dialRaw(t, n)
 	if err := transport.WriteHello(conn, hello(func(h *peerpb.Hello) { h.Kind = peerpb.Kind_KIND_RAFT })); err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func epochs(t *testing.T) {
 	n := newAddresses().open(t, "a-00000001", &handler{})
 	say := func(epoch uint64, clusterID string) (welcome *peerpb.Welcome, end func()) {
 		t.Helper()
-		conn := dialRaw(t, n.Addr())
+		conn := dialRaw(t, n)
 		err := transport.WriteHello(conn, hello(func(h *peerpb.Hello) { h.Epoch, h.ClusterId = epoch, clusterID }))
 		if err != nil {
 			t.Fatal(err)
@@ -204,7 +204,7 @@ func greet(t *testing.T, n *transport.Network, change func(*peerpb.Hello)) *peer
 
 func greetOn(t *testing.T, n *transport.Network, change func(*peerpb.Hello)) (*peerpb.Welcome, net.Conn) {
 	t.Helper()
-	conn := dialRaw(t, n.Addr())
+	conn := dialRaw(t, n)
 	if err := transport.WriteHello(conn, hello(change)); err != nil {
 		t.Fatal(err)
 	}
@@ -219,9 +219,8 @@ func greetOn(t *testing.T, n *transport.Network, change func(*peerpb.Hello)) (*p
 // their epochs are equal.
 func TestTwoProcessesOfOneIdentity(t *testing.T) {
 	lines := &lockedBuffer{}
-	logTo := func(c *transport.Config) { c.Logger = slog.New(slog.NewTextHandler(lines, nil)) }
 	known := newAddresses()
-	a := known.open(t, "a-00000001", &handler{}, logTo)
+	a := known.open(t, "a-00000001", &handler{}, logTo(lines))
 	first := known.open(t, "b-00000002", &handler{})
 	if _, err := forward(within(t, soon), a, "b-00000002", "x"); err != nil {
 		t.Fatal(err)
@@ -231,6 +230,7 @@ func TestTwoProcessesOfOneIdentity(t *testing.T) {
 		if _, err := forward(within(t, soon), second, "a-00000001", "x"); !errors.Is(err, transport.ErrDuplicateID) {
 			t.Fatalf("the second process was let in: %v", err)
 		}
+		time.Sleep(redialBackoff)
 	}
 	a.CloseConnections("b-00000002")
 	if _, err := forward(within(t, soon), a, "b-00000002", "x"); !errors.Is(err, transport.ErrDuplicateID) {
@@ -321,6 +321,7 @@ func TestDialerRefusesRemovedAndOlderPeer(t *testing.T) {
 		return nil
 	})
 	removed = "b-00000002"
+	time.Sleep(redialBackoff)
 	if _, err := forward(within(t, soon), a, "b-00000002", "x"); !errors.Is(err, transport.ErrRemoved) {
 		t.Fatalf("got %v", err)
 	}
@@ -388,7 +389,6 @@ func TestPeersThatMetWhileFreshRecordEachOthersEpochs(t *testing.T) {
 
 func TestBytesThatAreNoHandshake(t *testing.T) {
 	t.Parallel()
-	n := hasty().open(t, "a-00000001", &handler{})
 	whole := &bytes.Buffer{}
 	if err := transport.WriteHello(whole, hello(func(*peerpb.Hello) {})); err != nil {
 		t.Fatal(err)
@@ -405,35 +405,42 @@ func TestBytesThatAreNoHandshake(t *testing.T) {
 		"R4 no protobuf":      transport.HelloMagic + "\x00\x03\xff\xff\xff",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			conn := dialRaw(t, n.Addr())
-			begin := time.Now()
-			if _, err := io.WriteString(conn, sent); err != nil && !strings.Contains(err.Error(), "reset") {
-				t.Fatal(err)
-			}
-			ends(t, conn)
-			if took := time.Since(begin); took > soon/2 {
-				t.Fatalf("closed after %v", took)
-			}
+			inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+				expectRefusal(t, dialRaw(t, known.open(t, nodeA, &handler{})), name, sent)
+			})
 		})
 	}
 }
 
-// silentConnections fills all places for handshakes.
-func silentConnections(t *testing.T) {
-	known := hasty()
-	n := known.open(t, "a-00000001", &handler{})
-	b := known.open(t, "b-00000002", &handler{})
-	for range 1000 {
-		dialRaw(t, n.Addr())
+// expectRefusal sends bytes that are no handshake. The cases R3 are incomplete, so only they may take the timeout.
+func expectRefusal(t *testing.T, conn net.Conn, name, sent string) {
+	t.Helper()
+	begin := time.Now()
+	if _, err := io.WriteString(conn, sent); err != nil {
+		t.Fatal(err)
 	}
-	testutil.Eventually(t, func() error {
-		_, err := forward(within(t, soon), b, "a-00000001", "x")
-		return err
+	ends(t, conn)
+	var want time.Duration
+	if strings.HasPrefix(name, "R3") {
+		want = handshakeTimeout
+	}
+	expectElapsed(t, begin, want, "the connection was closed")
+}
+
+func TestPeerIsServedAfter1000SilentConnections(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		a, b := known.open(t, nodeA, &handler{}), known.open(t, nodeB, &handler{})
+		for range 1000 {
+			dialRaw(t, a)
+		}
+		if a.Refused() == 0 {
+			t.Error("no connection above the limit was refused")
+		}
+		time.Sleep(handshakeTimeout)
+		if _, err := forward(t.Context(), b, nodeA, "x"); err != nil {
+			t.Error(err)
+		}
 	})
-	if n.Refused() == 0 {
-		t.Fatal("no connection above the limit was refused")
-	}
 }
 
 func TestHTTPClientGetsAnError(t *testing.T) {

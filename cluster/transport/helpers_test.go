@@ -16,6 +16,8 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -65,16 +67,41 @@ type addresses struct {
 	mu sync.Mutex
 	of map[registry.NodeID]string
 
-	handshake time.Duration // what these peers give one
+	stack netstack.Stack // All these peers share one host.
 }
 
-func newAddresses() *addresses { return &addresses{of: map[registry.NodeID]string{}, handshake: soon} }
+// newAddresses is for peers on the kernel's sockets.
+func newAddresses() *addresses {
+	return &addresses{of: map[registry.NodeID]string{}, stack: netstack.Kernel}
+}
 
-// hasty is for tests that wait until a handshake is given up.
-func hasty() *addresses {
-	a := newAddresses()
-	a.handshake = quickly
-	return a
+// inBubble runs a test about time in parallel, on a virtual clock and a network in memory.
+func inBubble(t *testing.T, test func(*testing.T, *addresses, *memnet.Network)) {
+	t.Helper()
+	t.Parallel()
+	memnet.Run(t, func(t *testing.T, nw *memnet.Network) {
+		known := newAddresses()
+		known.stack = nw.Host("peers")
+		test(t, known, nw)
+	})
+}
+
+// expectElapsed fails the test unless the virtual time since begin is want, plus a few round trips.
+func expectElapsed(t *testing.T, begin time.Time, want time.Duration, event string) {
+	t.Helper()
+	if got := time.Since(begin); got < want || got > want+10*time.Millisecond {
+		t.Errorf("%s after %v, want %v", event, got, want)
+	}
+}
+
+// listen opens a port on the peers' host.
+func (a *addresses) listen(t *testing.T) net.Listener {
+	t.Helper()
+	l, err := a.stack.Listen(t.Context(), net.ListenConfig{}, "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }
 
 func (a *addresses) set(node registry.NodeID, addr string) {
@@ -98,6 +125,7 @@ func (a *addresses) open(t *testing.T, node registry.NodeID, h transport.Handler
 		Epoch:     1,
 		ClusterID: func() string { return cluster },
 		Address:   "127.0.0.1:0",
+		Stack:     a.stack,
 		Resolve:   a.resolve,
 		Handler:   h,
 		Logger:    slog.New(slog.DiscardHandler),
@@ -106,7 +134,6 @@ func (a *addresses) open(t *testing.T, node registry.NodeID, h transport.Handler
 		f(&cfg)
 	}
 	n := transport.New(cfg)
-	n.SetTimings(a.handshake, time.Nanosecond, 0)
 	if err := n.Open(); err != nil {
 		t.Fatal(err)
 	}
@@ -127,6 +154,11 @@ func atEpoch(epoch uint64) func(*transport.Config) {
 	return func(c *transport.Config) { c.Epoch = epoch }
 }
 
+// onHost moves a peer to a host of its own.
+func onHost(host *memnet.Host) func(*transport.Config) {
+	return func(c *transport.Config) { c.Stack, c.Address = host, host.Addr(4162) }
+}
+
 // within returns a context for something that ought to work at once.
 func within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
@@ -135,9 +167,12 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
+const soon = time.Minute
+
+// These repeat durations of the product, so that a test notices if one changes.
 const (
-	soon    = time.Minute
-	quickly = 2500 * time.Millisecond
+	handshakeTimeout = 5 * time.Second
+	redialBackoff    = 100 * time.Millisecond
 )
 
 // roomFor is the Config.Room of a disk with so much space.
@@ -150,9 +185,15 @@ func roomFor(most int64) func(int64) error {
 	}
 }
 
-func dialRaw(t *testing.T, addr string) net.Conn {
+// dialRaw connects to n from its own host.
+func dialRaw(t *testing.T, n *transport.Network) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", addr)
+	return dialFrom(t, n.Stack(), n)
+}
+
+func dialFrom(t *testing.T, host netstack.Stack, n *transport.Network) net.Conn {
+	t.Helper()
+	c, err := host.Dial(t.Context(), net.Dialer{}, "tcp", n.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}

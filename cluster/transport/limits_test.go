@@ -3,7 +3,6 @@ package transport_test
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -85,74 +85,42 @@ func TestConnectionsInAll(t *testing.T) {
 	}
 }
 
-// handshakesUnderWay: one above the limit waits, and is served when another
-// has had its time.
-func handshakesUnderWay(t *testing.T) {
-	n := hasty().open(t, "a-00000001", &handler{})
-	for i := range transport.MaxHandshakes {
-		dialFrom(t, []string{"127.0.0.2", "127.0.0.3"}[i%2], n.Addr())
-	}
-	testutil.Eventually(t, func() error {
-		if under := n.HandshakesUnderWay(); under < transport.MaxHandshakes {
-			return fmt.Errorf("%d handshakes are under way", under)
+// A connection above the limit waits until a silent one has timed out.
+func TestSilentHandshakesWaitForTheirTurn(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, nw *memnet.Network) {
+		n := known.open(t, nodeA, &handler{}, onHost(nw.Host("a")))
+		begin := time.Now()
+		for i := range transport.MaxHandshakes {
+			dialFrom(t, nw.Host(fmt.Sprint("silent", i%2)), n)
 		}
-		return nil
+		time.Sleep(time.Second)
+		if under := n.HandshakesUnderWay(); under != transport.MaxHandshakes {
+			t.Fatalf("%d handshakes are under way", under)
+		}
+		if w := greet(t, n, from(nodeB)); w.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
+			t.Fatalf("got %v", w)
+		}
+		expectElapsed(t, begin, handshakeTimeout, "it was served")
 	})
-	begin := time.Now()
-	// On a slow machine, a queued connection may exceed the handshake timeout.
-	testutil.Eventually(t, func() error {
-		conn := dialRaw(t, n.Addr())
-		if err := transport.WriteHello(conn, hello(from("b-00000002"))); err != nil {
-			return err
-		}
-		w, err := transport.ReadWelcome(conn)
-		if err == nil && w.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
-			err = fmt.Errorf("got %v", w)
-		}
-		return err
-	})
-	if took := time.Since(begin); took < time.Second { // of 2.5
-		t.Fatalf("served after %v", took)
-	}
 }
 
-// TestHandshakesOfOneAddress: whoever connects and says nothing takes neither all
-// handshakes nor all places of those that wait for theirs.
+// A host that connects and stays silent takes neither all handshakes nor all places in their queue.
 func TestHandshakesOfOneAddress(t *testing.T) {
-	n := newAddresses().open(t, "a-00000001", &handler{})
-	handshakes := transport.MaxHandshakes
-	for range 3 * handshakes {
-		dialFrom(t, "127.0.0.2", n.Addr())
-	}
-	ends(t, dialFrom(t, "127.0.0.2", n.Addr())) // one too many
-	testutil.Eventually(t, func() error {
-		if under := n.HandshakesUnderWay(); under != handshakes/2 {
-			return fmt.Errorf("%d handshakes are under way", under)
+	inBubble(t, func(t *testing.T, known *addresses, nw *memnet.Network) {
+		n, silent := known.open(t, nodeA, &handler{}, onHost(nw.Host("a"))), nw.Host("silent")
+		for range 3 * transport.MaxHandshakes {
+			dialFrom(t, silent, n)
 		}
-		return nil
+		begin := time.Now()
+		ends(t, dialFrom(t, silent, n))
+		if under := n.HandshakesUnderWay(); under != transport.MaxHandshakes/2 {
+			t.Errorf("%d handshakes are under way", under)
+		}
+		if w := greet(t, n, from(nodeB)); w.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
+			t.Fatalf("from another address: %v", w)
+		}
+		expectElapsed(t, begin, 0, "one too many was refused, and another address served")
 	})
-	begin := time.Now()
-	if w := greet(t, n, from("b-00000002")); w.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
-		t.Fatalf("from another address: %v", w)
-	}
-	if took := time.Since(begin); took > soon/2 {
-		t.Fatalf("served after %v", took)
-	}
-}
-
-// dialFrom dials from a source address.
-func dialFrom(t *testing.T, source, addr string) net.Conn {
-	t.Helper()
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
-	c, err := d.DialContext(t.Context(), "tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	if err := c.SetDeadline(time.Now().Add(soon)); err != nil {
-		t.Fatal(err)
-	}
-	return c
 }
 
 // TestNineRafts: elections in the largest cluster stay below the limits.
@@ -164,10 +132,9 @@ func TestNineRafts(t *testing.T) {
 		ids = append(ids, registry.NodeID(fmt.Sprintf("%c-0000000%d", 'a'+i, i+1)))
 	}
 	lines := &lockedBuffer{}
-	logTo := func(c *transport.Config) { c.Logger = slog.New(slog.NewTextHandler(lines, nil)) }
 	var peers []*raftPeer
 	for _, id := range ids {
-		peers = append(peers, known.raft(t, id, members(ids...), logTo))
+		peers = append(peers, known.raft(t, id, members(ids...), logTo(lines)))
 	}
 	for range 3 {
 		leader := leaderOf(t, peers)
@@ -197,27 +164,20 @@ func TestNineRafts(t *testing.T) {
 	}
 }
 
-// TestDialOfABlackHole: an attempt takes a second, and the next is made at once.
 func TestDialOfABlackHole(t *testing.T) {
-	const maxWait = 3 * time.Second // This includes a margin for a busy machine.
-	known := newAddresses()
-	a := known.open(t, "a-00000001", &handler{})
-	a.SetTimings(0, 100*time.Millisecond, 0) // as in production
-	known.set("b-00000002", blackHole(t))
-	begin := time.Now()
-	if _, err := forward(within(t, soon), a, "b-00000002", "x"); !errors.Is(err, transport.ErrUnreachable) {
-		t.Fatalf("got %v", err)
-	}
-	if took := time.Since(begin); took < 500*time.Millisecond || took > maxWait {
-		t.Fatalf("gave up after %v", took)
-	}
-	known.open(t, "b-00000002", &handler{}) // healed
-	begin = time.Now()
-	testutil.Eventually(t, func() error {
-		_, err := forward(within(t, soon), a, "b-00000002", "x")
-		return err
+	inBubble(t, func(t *testing.T, known *addresses, nw *memnet.Network) {
+		a := known.open(t, nodeA, &handler{})
+		known.open(t, nodeB, &handler{}, onHost(nw.Host("b")))
+		nw.Cut(nw.Host("b"))
+		begin := time.Now()
+		if _, err := forward(t.Context(), a, nodeB, "x"); !errors.Is(err, transport.ErrUnreachable) {
+			t.Fatalf("got %v", err)
+		}
+		expectElapsed(t, begin, time.Second, "the dial has failed")
+		nw.Heal()
+		time.Sleep(redialBackoff)
+		if _, err := forward(t.Context(), a, nodeB, "x"); err != nil {
+			t.Fatal(err)
+		}
 	})
-	if took := time.Since(begin); took > maxWait {
-		t.Fatalf("back after %v", took)
-	}
 }

@@ -28,32 +28,34 @@ const (
 	userTimeout  = 3 * time.Second       // what was sent is acknowledged by then
 )
 
-// timings are times that tests shorten.
-type timings struct {
-	resolve, fallback, connect, handshake, redial, grace, call, renew, age, retire time.Duration
-}
-
-func defaultTimings() timings {
-	return timings{
-		resolve:   200 * time.Millisecond, // then a peer is dialled at its IP address: raft waits
-		fallback:  50 * time.Millisecond,  // then the next address of a peer is dialed as well
-		connect:   time.Second,            // one attempt to reach an address
-		handshake: 5 * time.Second,        // that and the handshake, or handshake of what came in
-		redial:    100 * time.Millisecond, // a failed dial is not tried again before that
-		grace:     5 * time.Second,        // a call is answered so long after its deadline, or its connection is dead
-		call:      30 * time.Second,       // longest call
-		renew:     time.Second,            // between two checks for new certificates and old connections
-		age:       time.Hour,              // a connection gets as old under one certificate
-		retire:    30 * time.Second,       // one that was replaced stays as long for what is under way on it
-	}
-}
+const (
+	// resolveTimeout limits a DNS query, after which a peer is dialed at its known IP addresses.
+	resolveTimeout = 200 * time.Millisecond
+	// fallbackDelay is how long one address of a peer may take before the next one is dialed as well.
+	fallbackDelay = 50 * time.Millisecond
+	// connectTimeout limits the attempt to reach one address.
+	connectTimeout = time.Second
+	// handshakeTimeout limits a whole dial, and the handshake of an inbound connection.
+	handshakeTimeout = 5 * time.Second
+	// redialBackoff is the delay after a failed dial.
+	redialBackoff = 100 * time.Millisecond
+	// callTimeout limits every call.
+	callTimeout = 30 * time.Second
+	// responseGrace is how late after its deadline a call may get its response before the connection counts as dead.
+	responseGrace = 5 * time.Second
+	// renewInterval is the time between two checks for new certificates and old connections.
+	renewInterval = time.Second
+	// maxConnectionAge is how long a TLS connection may rely on one handshake.
+	maxConnectionAge = time.Hour
+	// retireGrace is how long a replaced connection stays open for the requests that are in flight.
+	retireGrace = 30 * time.Second
+)
 
 // Network is this peer's end of all connections between peers.
 type Network struct {
-	cfg     Config
-	run     string // drawn for this process, distinguishes it from a copy of it
-	timings timings
-	conns   *conns
+	cfg   Config
+	run   string // drawn for this process, distinguishes it from a copy of it
+	conns *conns
 
 	ctx      context.Context // ends at Disconnect
 	cancel   context.CancelFunc
@@ -88,7 +90,6 @@ func New(cfg Config) *Network {
 	return &Network{
 		cfg:        cfg,
 		run:        string(run),
-		timings:    defaultTimings(),
 		conns:      newConns(cfg, string(run)),
 		ctx:        ctx,
 		cancel:     cancel,
@@ -307,7 +308,7 @@ func (n *Network) welcome(c net.Conn, of *arrivalsOf) {
 // handshakeInTurn does the handshake of a connection that came in once fewer than
 // maxHandshakes are under way, and fewer than half of that from its address.
 func (n *Network) handshakeInTurn(c net.Conn, of *arrivalsOf) (*conn, error) {
-	turn := time.NewTimer(n.timings.handshake)
+	turn := time.NewTimer(handshakeTimeout)
 	defer turn.Stop()
 	for _, turns := range []chan struct{}{of.turns, n.arrivals.turns} {
 		select {

@@ -128,11 +128,13 @@ func TestOldPeerIsRefusedUntilItRestarts(t *testing.T) {
 	}
 
 	book.set(nodeB, testutil.FreeAddress(t))
+	time.Sleep(redialBackoff)
 	if err := statusOfB(t, n); err == nil || isOld(err) {
 		t.Errorf("after it has stopped, a call returns %v", err)
 	}
 	upgraded := releasedPeer{1, cluster, "0.6.0", 2}
 	book.set(nodeB, upgraded.listen(t))
+	time.Sleep(redialBackoff)
 	if welcome, _ := upgraded.dial(t, n); welcome.Refusal != peerpb.Refusal_REFUSAL_NONE {
 		t.Errorf("after its upgrade, it gets %v", welcome)
 	}

@@ -1,16 +1,13 @@
 package transport_test
 
 import (
-	"fmt"
 	"net"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/transport"
-	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestDeadConnectionsEnd: keep-alive and user timeout are set at both ends of
@@ -66,35 +63,4 @@ func socketOption(t *testing.T, c net.Conn, level, option int) (value int) {
 		t.Fatal(err, failed)
 	}
 	return value
-}
-
-// blackHole returns an address to which connections neither come about nor
-// fail: a listener that accepts nothing and whose queue is full.
-func blackHole(t *testing.T) string {
-	t.Helper()
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = syscall.Close(fd) })
-	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Listen(fd, 0); err != nil {
-		t.Fatal(err)
-	}
-	name, err := syscall.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := fmt.Sprintf("127.0.0.1:%d", name.(*syscall.SockaddrInet4).Port)
-	for range 10 {
-		c, err := net.DialTimeout("tcp", addr, 100*time.Millisecond)
-		if err != nil {
-			return addr
-		}
-		t.Cleanup(func() { _ = c.Close() })
-	}
-	testutil.SkipMissing(t, "a listener that drops what its queue does not take")
-	return ""
 }

@@ -111,7 +111,7 @@ func (c tlsConn) Close() error { return c.NetConn().Close() }
 
 // renewLoop looks for connections that are too old or were made with old certificates, until Disconnect.
 func (n *Network) renewLoop() {
-	periodic.Run(n.ctx, n.timings.renew, func(context.Context) { n.recycle() })
+	periodic.Run(n.ctx, renewInterval, func(context.Context) { n.recycle() })
 }
 
 // recycle ends connections that are too old, or were made before the latest
@@ -119,7 +119,7 @@ func (n *Network) renewLoop() {
 // Of the others, which their peers replace, those end whose peer would not be let
 // in now.
 func (n *Network) recycle() {
-	left, raft := n.conns.recycle(n.cfg.Certificates(), time.Now(), n.timings)
+	left, raft := n.conns.recycle(n.cfg.Certificates(), time.Now())
 	if raft {
 		n.transport.CloseStreams() // those that are idle now; the others have their turn
 	}
@@ -131,14 +131,14 @@ func (n *Network) recycle() {
 
 // recycle retires connections. It returns those that must end now, and whether
 // any that raft has dialled should.
-func (cs *conns) recycle(current *secrets.Certificates, now time.Time, t timings) (left []*conn, raft bool) {
+func (cs *conns) recycle(current *secrets.Certificates, now time.Time) (left []*conn, raft bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for c := range cs.open {
 		old := now.Sub(c.born)
 		switch {
 		case c.inbound:
-			if old > t.age || !c.provenLocked(current, now) {
+			if old > maxConnectionAge || !c.provenLocked(current, now) {
 				left = append(left, c)
 			}
 		case c.retired.Load():
@@ -146,8 +146,8 @@ func (cs *conns) recycle(current *secrets.Certificates, now time.Time, t timings
 				left = append(left, c)
 			}
 			raft = raft || c.kind == peerpb.Kind_KIND_RAFT
-		case c.proof.by != current || old > t.age-t.age/6: // before the other side closes it
-			c.due = now.Add(t.retire)
+		case c.proof.by != current || old > maxConnectionAge-maxConnectionAge/6: // before the other side closes it
+			c.due = now.Add(retireGrace)
 			c.retired.Store(true)
 		}
 	}

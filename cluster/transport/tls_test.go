@@ -9,7 +9,9 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,10 +20,10 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
-	"github.com/lookupd/lookupd/registry"
 )
 
 const (
@@ -29,39 +31,20 @@ const (
 	nodeB = "b-00000002"
 )
 
-// renewal is how often a peer of a test looks at its certificates, and how old
-// connections get.
-type renewal struct{ every, age, retire time.Duration }
-
-// openSecure starts a peer with certificates.
-func (a *addresses) openSecure(t *testing.T, node registry.NodeID, h transport.Handler, files secrets.Files, r renewal, log io.Writer) *transport.Network {
-	t.Helper()
-	if log == nil {
-		log = io.Discard
-	}
-	n := transport.New(transport.Config{
-		Node: node, Epoch: 1, ClusterID: func() string { return cluster }, Address: "127.0.0.1:0",
-		Resolve: a.resolve, Handler: h, Logger: slog.New(slog.NewTextHandler(log, nil)),
-		Certificates: secretstest.Follow(files),
-	})
-	n.SetTimings(a.handshake, time.Nanosecond, 0)
-	n.SetRenewal(r.every, r.age, r.retire)
-	if err := n.Open(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Errorf("close of %s: %v", node, err)
-		}
-	})
-	a.set(node, n.Addr())
-	return n
+// withCertificates makes a peer follow these files.
+func withCertificates(files secrets.Files) func(*transport.Config) {
+	return func(c *transport.Config) { c.Certificates = secretstest.Follow(files) }
 }
 
-var (
-	steady = renewal{every: time.Hour, age: time.Hour, retire: time.Hour}
-	eager  = renewal{every: 5 * time.Millisecond, age: time.Hour, retire: quickly}
-)
+// issuedBy gives a peer a certificate of an authority, and makes it trust that one alone.
+func issuedBy(t *testing.T, authority *secretstest.Authority) func(*transport.Config) {
+	t.Helper()
+	return withCertificates(secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority)))
+}
+
+func logTo(w io.Writer) func(*transport.Config) {
+	return func(c *transport.Config) { c.Logger = slog.New(slog.NewTextHandler(w, nil)) }
+}
 
 // TestCertificateMatrix shows a peer each kind of certificate, in both
 // directions, and says everything right otherwise: only a peer of the same
@@ -86,8 +69,8 @@ func TestCertificateMatrix(t *testing.T) {
 		called.Add(1)
 		return &peerpb.ForwardResponse{}
 	}}
-	n := known.openSecure(t, nodeA, h, files, eager, &log)
-	if welcome, _ := greetSecure(t, n.Addr(), show(former.Issue(t)), peerpb.Kind_KIND_RAFT); welcome.GetNodeId() != nodeA {
+	n := known.open(t, nodeA, h, withCertificates(files), logTo(&log))
+	if welcome, _ := greetSecure(t, n, show(former.Issue(t)), peerpb.Kind_KIND_RAFT); welcome.GetNodeId() != nodeA {
 		t.Fatal("the former authority's certificate was no good before")
 	}
 	secretstest.Replace(t, files.Authorities, secretstest.PEM(authority))
@@ -127,7 +110,7 @@ func TestCertificateMatrix(t *testing.T) {
 		for _, kind := range []peerpb.Kind{peerpb.Kind_KIND_CALLS, peerpb.Kind_KIND_RAFT} {
 			t.Run(fmt.Sprint(name, ", dials for ", kind), func(t *testing.T) {
 				before := n.Refused()
-				welcome, conn := greetSecure(t, n.Addr(), c.config, kind)
+				welcome, conn := greetSecure(t, n, c.config, kind)
 				if c.in {
 					if welcome.GetNodeId() != nodeA || welcome.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
 						t.Fatalf("got %v\n%s", welcome, log.String())
@@ -177,21 +160,16 @@ func countIs(got, want int) error {
 }
 
 // greetSecure dials as peer b. The Welcome is nil if there is none.
-func greetSecure(t *testing.T, addr string, config *tls.Config, kind peerpb.Kind, changes ...func(*peerpb.Hello)) (*peerpb.Welcome, net.Conn) {
+func greetSecure(t *testing.T, n *transport.Network, config *tls.Config, kind peerpb.Kind) (*peerpb.Welcome, net.Conn) {
 	t.Helper()
-	conn := dialRaw(t, addr)
+	conn := dialRaw(t, n)
 	if config != nil {
 		config = config.Clone()
 		config.InsecureSkipVerify = true
 		conn = tls.Client(conn, config)
 	}
 	// Errors show as a missing Welcome: who dials learns of a refusal late.
-	_ = transport.WriteHello(conn, hello(func(h *peerpb.Hello) {
-		h.Kind = kind
-		for _, change := range changes {
-			change(h)
-		}
-	}))
+	_ = transport.WriteHello(conn, hello(func(h *peerpb.Hello) { h.Kind = kind }))
 	welcome, err := transport.ReadWelcome(conn)
 	if err != nil {
 		return nil, conn
@@ -254,10 +232,9 @@ func respond(t *testing.T, n *transport.Network) {
 
 func TestSecureCallsAndRaft(t *testing.T) {
 	authority := secretstest.NewAuthority(t)
-	files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
 	known := newAddresses()
-	a := known.openSecure(t, nodeA, &handler{}, files, steady, nil)
-	b := known.openSecure(t, nodeB, &handler{}, files, steady, nil)
+	a := known.open(t, nodeA, &handler{}, issuedBy(t, authority))
+	b := known.open(t, nodeB, &handler{}, issuedBy(t, authority))
 	respond(t, b)
 	large := strings.Repeat("x", 2<<20)
 	if got, err := forward(within(t, soon), a, nodeB, large); err != nil || got != large {
@@ -277,10 +254,6 @@ func TestSecureCallsAndRaft(t *testing.T) {
 
 func TestSilenceAndBytesWithoutTLS(t *testing.T) {
 	t.Parallel()
-	authority := secretstest.NewAuthority(t)
-	files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
-	var log lockedBuffer
-	n := hasty().openSecure(t, nodeA, &handler{}, files, steady, &log)
 	for name, sent := range map[string]string{
 		"R1 HTTP":                     "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
 		"R1 V1":                       "  V1PING\n",
@@ -290,113 +263,92 @@ func TestSilenceAndBytesWithoutTLS(t *testing.T) {
 		"R3 half a TLS hello":         "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			conn := dialRaw(t, n.Addr())
-			if _, err := io.WriteString(conn, sent); err != nil && !strings.Contains(err.Error(), "reset") {
-				t.Fatal(err)
-			}
-			ends(t, conn)
+			inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+				n := known.open(t, nodeA, &handler{}, issuedBy(t, secretstest.NewAuthority(t)))
+				expectRefusal(t, dialRaw(t, n), name, sent)
+			})
 		})
 	}
-	t.Run("R3 a TLS handshake, then silence", func(t *testing.T) {
-		t.Parallel()
-		conn := tls.Client(dialRaw(t, n.Addr()), &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{authority.Issue(t).TLS(t)}})
+}
+
+func TestSilenceAfterTheTLSHandshake(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		authority := secretstest.NewAuthority(t)
+		n, begin := known.open(t, nodeA, &handler{}, issuedBy(t, authority)), time.Now()
+		conn := tls.Client(dialRaw(t, n), &tls.Config{
+			InsecureSkipVerify: true, Certificates: []tls.Certificate{authority.Issue(t).TLS(t)},
+		})
 		if err := conn.Handshake(); err != nil {
 			t.Fatal(err)
 		}
 		ends(t, conn)
+		expectElapsed(t, begin, handshakeTimeout, "the connection was closed")
 	})
-	t.Run("a peer without certificates is told apart", func(t *testing.T) {
-		conn := dialRaw(t, n.Addr())
-		_ = transport.WriteHello(conn, hello(func(*peerpb.Hello) {}))
+}
+
+func TestPeerWithoutCertificatesIsToldApart(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		var log lockedBuffer
+		conn := dialRaw(t, known.open(t, nodeA, &handler{}, issuedBy(t, secretstest.NewAuthority(t)), logTo(&log)))
+		if err := transport.WriteHello(conn, hello(func(*peerpb.Hello) {})); err != nil {
+			t.Fatal(err)
+		}
 		ends(t, conn)
-		testutil.Eventually(t, func() error {
-			if !strings.Contains(log.String(), "start it with -peer-tls-cert") {
-				return errors.New(log.String())
-			}
-			return nil
-		})
+		if !strings.Contains(log.String(), "start it with -peer-tls-cert") {
+			t.Errorf("the log has:\n%s", log.String())
+		}
 	})
 }
 
-// rounds counts what succeeds, until it is stopped.
-type rounds struct {
-	n    atomic.Int64
-	stop func()
-}
-
-// pass waits until what is under way has ended, and what began after it too.
-func (r *rounds) pass(t *testing.T) {
+// traffic sends calls and Raft's requests from a to b for a duration. It fails the test at the first error.
+func traffic(t *testing.T, a *transport.Network, duration, pause time.Duration) {
 	t.Helper()
-	before := r.n.Load()
-	testutil.Eventually(t, func() error {
-		if n := r.n.Load(); n < before+2 && !t.Failed() {
-			return fmt.Errorf("%d rounds, %d before", n, before)
+	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(pause) {
+		if got, err := forward(t.Context(), a, nodeB, "x"); err != nil || got != "x" {
+			t.Fatalf("call: %q, %v", got, err)
 		}
-		return nil
-	})
-}
-
-// traffic calls b from a, and sends raft's requests, one of each in a round, until
-// it is stopped. It fails the test for each that does not succeed.
-func traffic(t *testing.T, a *transport.Network) *rounds {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	r, done := &rounds{}, make(chan struct{})
-	r.stop = func() { cancel(); <-done }
-	go func() {
-		defer close(done)
-		for ctx.Err() == nil {
-			if got, err := forward(t.Context(), a, nodeB, "x"); err != nil || got != "x" {
-				t.Errorf("call: %q, %v", got, err)
-				return
-			}
-			var resp raft.AppendEntriesResponse
-			if err := a.Transport().AppendEntries(nodeB, nodeB, &raft.AppendEntriesRequest{Term: 1}, &resp); err != nil || !resp.Success {
-				t.Errorf("request: %v, %v", resp, err)
-				return
-			}
-			r.n.Add(1)
+		var resp raft.AppendEntriesResponse
+		err := a.Transport().AppendEntries(nodeB, nodeB, &raft.AppendEntriesRequest{Term: 1}, &resp)
+		if err != nil || !resp.Success {
+			t.Fatalf("request: %v, %v", resp, err)
 		}
-	}()
-	return r
+	}
 }
 
 // TestRotation replaces authority, certificates and authority again on two peers
 // that talk all the time. Nothing fails, and in the end no connection is left
 // that rests on what is gone.
 func TestRotation(t *testing.T) {
-	t.Parallel()
-	from, to := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
-	known := newAddresses()
-	var files [2]secrets.Files
-	for i := range files {
-		files[i] = secretstest.Write(t, t.TempDir(), from.Issue(t), secretstest.PEM(from))
-	}
-	a := known.openSecure(t, nodeA, &handler{}, files[0], eager, nil)
-	b := known.openSecure(t, nodeB, &handler{}, files[1], eager, nil)
-	respond(t, b)
-	calls := traffic(t, a)
-	calls.pass(t)
-	// Between two steps what is under way ends: a handshake may have begun with the certificate that the next step
-	// makes worthless.
-	for i := range files {
-		secretstest.Replace(t, files[i].Authorities, secretstest.PEM(from, to))
-	}
-	calls.pass(t)
-	for i := range files {
-		pair := to.Issue(t)
-		secretstest.Replace(t, files[i].Certificate, pair.Certificate)
-		secretstest.Replace(t, files[i].Key, pair.Key)
-	}
-	calls.pass(t)
-	testutil.Eventually(t, func() error { return shownBy(b, to) }) // a shows its new one alone
-	for i := range files {
-		secretstest.Replace(t, files[i].Authorities, secretstest.PEM(to))
-	}
-	calls.pass(t)
-	testutil.Eventually(t, func() error { return errors.Join(shownBy(a, to), shownBy(b, to)) })
-	calls.stop()
+	inBubble(t, func(t *testing.T, known *addresses, nw *memnet.Network) {
+		from, to := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
+		var files [2]secrets.Files
+		for i := range files {
+			files[i] = secretstest.Write(t, t.TempDir(), from.Issue(t), secretstest.PEM(from))
+		}
+		a := known.open(t, nodeA, &handler{}, withCertificates(files[0]))
+		b := known.open(t, nodeB, &handler{}, withCertificates(files[1]), onHost(nw.Host("b")))
+		respond(t, b)
+		nw.SetLatency(20 * time.Millisecond) // A request is then in flight whenever a connection is replaced.
+		const step = 32 * time.Second        // A replaced connection stays open for 30 s.
+		traffic(t, a, time.Second, 0)
+		for i := range files {
+			secretstest.Replace(t, files[i].Authorities, secretstest.PEM(from, to))
+		}
+		traffic(t, a, step, 0)
+		for i := range files {
+			pair := to.Issue(t)
+			secretstest.Replace(t, files[i].Certificate, pair.Certificate)
+			secretstest.Replace(t, files[i].Key, pair.Key)
+		}
+		traffic(t, a, step, 0)
+		if err := errors.Join(shownBy(a, to), shownBy(b, to)); err != nil {
+			t.Errorf("a connection has outlived its certificate: %v", err)
+		}
+		for i := range files {
+			secretstest.Replace(t, files[i].Authorities, secretstest.PEM(to))
+		}
+		traffic(t, a, step, 0)
+	})
 }
 
 // shownBy says which open connection rests on another authority's certificate.
@@ -412,83 +364,86 @@ func shownBy(n *transport.Network, authority *secretstest.Authority) error {
 	return nil
 }
 
-// TestAge: no connection lives longer than its certificates may be trusted, and
-// nothing fails because of it.
-func TestAge(t *testing.T) {
-	t.Parallel()
-	const age = 300 * time.Millisecond
-	authority := secretstest.NewAuthority(t)
-	files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
-	known := newAddresses()
-	young := renewal{every: 5 * time.Millisecond, age: age, retire: soon} // a call may be held up
-	a := known.openSecure(t, nodeA, &handler{}, files, young, nil)
-	old := renewal{every: 5 * time.Millisecond, age: 100 * age, retire: age}
-	b := known.openSecure(t, nodeB, &handler{}, files, old, nil)
-	respond(t, b)
-	calls := traffic(t, a)
-	seen := map[string]bool{}
-	testutil.Eventually(t, func() error {
-		for _, c := range a.Connections() {
-			seen[c.LocalAddr().String()] = true
+// No connection lives longer than its certificates may be trusted, and no request fails because of that.
+func TestDialerReplacesItsConnectionsWithinAnHour(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		certificates := loadedOnce(t, secretstest.NewAuthority(t))
+		a, b := known.open(t, nodeA, &handler{}, certificates), known.open(t, nodeB, &handler{}, certificates)
+		respond(t, b)
+		traffic(t, a, time.Second, time.Second)
+		first := a.Connections()
+		isFirst := func(c net.Conn) bool { return slices.Contains(first, c) }
+		traffic(t, a, 49*time.Minute, 10*time.Second)
+		if open := a.Connections(); len(open) != 2 || !isFirst(open[0]) || !isFirst(open[1]) {
+			t.Errorf("the connections were replaced within 49 minutes")
 		}
-		if len(seen) < 9 {
-			return fmt.Errorf("%d connections so far", len(seen))
+		traffic(t, a, 2*time.Minute, time.Second)
+		if open := a.Connections(); len(open) != 2 || slices.ContainsFunc(open, isFirst) {
+			t.Errorf("the connections were not replaced within 51 minutes")
 		}
-		return nil
 	})
-	calls.pass(t)
-	calls.stop()
+}
 
-	// A peer that does not replace its connections loses them.
-	c := known.openSecure(t, "c-00000003", &handler{}, files, young, nil)
-	welcome, conn := greetSecure(t, c.Addr(), &tls.Config{Certificates: []tls.Certificate{authority.Issue(t).TLS(t)}}, peerpb.Kind_KIND_CALLS,
-		func(h *peerpb.Hello) { h.To = "c-00000003" })
-	if welcome == nil || welcome.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
-		t.Fatalf("got %v", welcome)
+func TestListenerClosesAConnectionAfterAnHour(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		authority := secretstest.NewAuthority(t)
+		n := known.open(t, nodeA, &handler{}, loadedOnce(t, authority))
+		config := &tls.Config{Certificates: []tls.Certificate{authority.Issue(t).TLS(t)}}
+		if welcome, _ := greetSecure(t, n, config, peerpb.Kind_KIND_CALLS); welcome.GetNodeId() != nodeA {
+			t.Fatalf("got %v", welcome)
+		}
+		time.Sleep(time.Hour - time.Second)
+		before := n.Inbound()
+		time.Sleep(3 * time.Second)
+		if after := n.Inbound(); before != 1 || after != 0 {
+			t.Errorf("%d connections were open before the hour has ended, and %d after it", before, after)
+		}
+	})
+}
+
+// loadedOnce is issuedBy for a long test, in which it would be slow to read the files every second.
+func loadedOnce(t *testing.T, authority *secretstest.Authority) func(*transport.Config) {
+	t.Helper()
+	return func(c *transport.Config) {
+		issuedBy(t, authority)(c)
+		c.Certificates = sync.OnceValue(c.Certificates)
 	}
-	ends(t, conn)
 }
 
 // TestCallsOutliveRetirement: a call that is under way when its connection is
 // replaced is answered.
 func TestCallsOutliveRetirement(t *testing.T) {
-	t.Parallel()
-	authority := secretstest.NewAuthority(t)
-	files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
-	known := newAddresses()
-	entered, release := make(chan struct{}), make(chan struct{})
-	slow := &handler{forward: func(_ context.Context, r *peerpb.ForwardRequest) *peerpb.ForwardResponse {
-		if string(r.GetBatch()) == "slow" {
-			close(entered)
-			<-release
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		authority := secretstest.NewAuthority(t)
+		files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
+		slow := &handler{forward: func(_ context.Context, r *peerpb.ForwardRequest) *peerpb.ForwardResponse {
+			if string(r.GetBatch()) == "slow" {
+				time.Sleep(29 * time.Second)
+			}
+			return &peerpb.ForwardResponse{Results: r.GetBatch()}
+		}}
+		a := known.open(t, nodeA, &handler{}, withCertificates(files))
+		known.open(t, nodeB, slow, issuedBy(t, authority))
+		var caller sync.WaitGroup
+		caller.Go(func() {
+			if got, err := forward(t.Context(), a, nodeB, "slow"); err != nil || got != "slow" {
+				t.Errorf("the slow call returns %q, %v", got, err)
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		pair := authority.Issue(t)
+		secretstest.Replace(t, files.Certificate, pair.Certificate)
+		secretstest.Replace(t, files.Key, pair.Key)
+		time.Sleep(time.Second)
+		if _, err := forward(t.Context(), a, nodeB, "x"); err != nil || len(a.Connections()) != 2 {
+			t.Errorf("the next call returns %v, with %d connections", err, len(a.Connections()))
 		}
-		return &peerpb.ForwardResponse{Results: r.GetBatch()}
-	}}
-	a := known.openSecure(t, nodeA, &handler{}, files, eager, nil)
-	known.openSecure(t, nodeB, slow, secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority)), eager, nil)
-	answer := make(chan error)
-	go func() {
-		got, err := forward(t.Context(), a, nodeB, "slow")
-		if err == nil && got != "slow" {
-			err = fmt.Errorf("got %q", got)
+		caller.Wait()
+		time.Sleep(4 * time.Second)
+		if open := len(a.Connections()); open != 1 {
+			t.Errorf("%d connections are open 32 s after the first was replaced", open)
 		}
-		answer <- err
-	}()
-	<-entered
-	pair := authority.Issue(t)
-	secretstest.Replace(t, files.Certificate, pair.Certificate)
-	secretstest.Replace(t, files.Key, pair.Key)
-	testutil.Eventually(t, func() error { // a second connection carries what is new
-		if _, err := forward(t.Context(), a, nodeB, "x"); err != nil {
-			return err
-		}
-		return countIs(len(a.Connections()), 2)
 	})
-	close(release)
-	if err := <-answer; err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, func() error { return countIs(len(a.Connections()), 1) })
 }
 
 // TestOpenWithBadCertificates: such a peer lets nobody in and is let in nowhere, until its files
@@ -497,8 +452,8 @@ func TestOpenWithBadCertificates(t *testing.T) {
 	authority := secretstest.NewAuthority(t)
 	known, dir := newAddresses(), t.TempDir()
 	bad := secretstest.Write(t, dir, authority.Issue(t), nil)
-	a := known.openSecure(t, nodeA, &handler{}, bad, eager, nil)
-	b := known.openSecure(t, nodeB, &handler{}, secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority)), eager, nil)
+	a := known.open(t, nodeA, &handler{}, withCertificates(bad))
+	b := known.open(t, nodeB, &handler{}, issuedBy(t, authority))
 	both := func() []error {
 		_, there := forward(within(t, soon), a, nodeB, "x")
 		_, back := forward(within(t, soon), b, nodeA, "x")

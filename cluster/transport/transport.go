@@ -102,7 +102,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		select {
 		case <-t.network.ctx.Done():
 			return err
-		case <-time.After(t.network.timings.redial):
+		case <-time.After(redialBackoff):
 		}
 	}
 }
