@@ -8,7 +8,10 @@ import (
 
 // Value caches one result. The zero value is empty and ready for concurrent use.
 type Value[T any] struct {
-	mu       sync.Mutex // mu is held during a load, so that concurrent callers share its result.
+	once sync.Once
+	// lock is held during a load, so that concurrent callers share its result. It is a channel because a load may wait
+	// for the network, and a goroutine that waits for a mutex meanwhile would stop a virtual clock.
+	lock     chan struct{}
 	loadedAt time.Time
 	value    T
 }
@@ -17,8 +20,9 @@ type Value[T any] struct {
 // not cached.
 func (v *Value[T]) Get(maxAge time.Duration, load func() (T, error)) (T, error) {
 	oldest := time.Now().Add(-maxAge)
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	v.once.Do(func() { v.lock = make(chan struct{}, 1) })
+	v.lock <- struct{}{}
+	defer func() { <-v.lock }()
 	if v.loadedAt.Before(oldest) {
 		start := time.Now()
 		value, err := load()

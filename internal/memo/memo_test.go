@@ -2,6 +2,7 @@ package memo
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,5 +23,26 @@ func TestValuesExpireAndErrorsAreNotCached(t *testing.T) {
 				t.Errorf("step %d: got %d, %v", i, got, err)
 			}
 		}
+	})
+}
+
+func TestConcurrentCallersShareALoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var v Value[int]
+		var callers sync.WaitGroup
+		loads := 0
+		for range 3 {
+			callers.Go(func() {
+				got, err := v.Get(0, func() (int, error) {
+					time.Sleep(time.Minute)
+					loads++
+					return loads, nil
+				})
+				if got != 1 || err != nil {
+					t.Errorf("got the result of load %d, %v", got, err)
+				}
+			})
+		}
+		callers.Wait()
 	})
 }
