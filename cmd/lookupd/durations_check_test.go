@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
 // These tests follow the rules of docs/checks.md, and their runbooks.
@@ -42,7 +43,7 @@ func TestCheckFindsAPeerThatGossipHasLostForAMinute(t *testing.T) {
 	})
 }
 
-func TestTopicThatARepairHasLeftPausedIsCriticalAfter10Seconds(t *testing.T) {
+func TestTopicThatARepairHasLeftPausedIsCriticalAfter10SecondsAndForADay(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *testCluster) {
 		p, n := c.peers[0], c.newNSQD("new")
 		c.startNSQD("old").Create(testTopic, "archive")
@@ -57,7 +58,12 @@ func TestTopicThatARepairHasLeftPausedIsCriticalAfter10Seconds(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		n.CloseHTTP()
-		startStopwatch(t).expect(9*time.Second, 12*time.Second, "it is critical", p.reports("pauses", api.LevelCrit))
+		paused, isCritical := startStopwatch(t), p.reports("pauses", api.LevelCrit)
+		paused.expect(9*time.Second, 12*time.Second, "it is critical", isCritical)
+		n.Stop()
+		time.Sleep(time.Second)
+		c.stopFor(24*time.Hour - time.Minute)
+		paused.expect(24*time.Hour-5*time.Second, 24*time.Hour+5*time.Second, "it is not critical", not(isCritical))
 	})
 }
 
@@ -123,10 +129,26 @@ func TestCheckNotesADepartedNSQDForAnHour(t *testing.T) {
 		c.startNSQD("nsqd").Stop()
 		departed := startStopwatch(t)
 		time.Sleep(time.Second)
-		p.stop() // The history has the time, and the clock of a stopped peer costs nothing.
-		departed.sleepUntil(59 * time.Minute)
-		p.start()
+		c.stopFor(59 * time.Minute)
 		departed.expect(3595*time.Second, 3605*time.Second, "the note is gone", not(p.reports("departed", api.LevelOK)))
+	})
+}
+
+func TestCertificateIsAWarning30DaysAndCritical7DaysBeforeItEnds(t *testing.T) {
+	runCluster(t, 0, func(t *testing.T, c *testCluster) {
+		const day = 24 * time.Hour
+		issued, forYears := startStopwatch(t), secretstest.Valid(-1000*day, 1000*day)
+		authority := secretstest.NewAuthority(t, forYears)
+		files := secretstest.Write(t, t.TempDir(), authority.Issue(t, secretstest.Valid(-700*day, 31*day)),
+			secretstest.PEM(authority))
+		p := c.newPeer("a", "-peer-tls-cert="+files.Certificate, "-peer-tls-key="+files.Key,
+			"-peer-tls-root-ca-file="+files.Authorities)
+		c.peers = append(c.peers, p)
+		c.stopFor(day - time.Minute)
+		issued.expect(day-5*time.Second, day+5*time.Second, "it warns", p.reports("certificates", api.LevelWarn))
+		c.stopFor(23*day - time.Minute)
+		issued.expect(24*day-5*time.Second, 24*day+5*time.Second, "it is critical",
+			p.reports("certificates", api.LevelCrit))
 	})
 }
 

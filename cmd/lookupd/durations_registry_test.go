@@ -79,3 +79,27 @@ func TestDeletedTopicIsLostOnlyIfItsNSQDLeavesWithin10Seconds(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedEphemeralTopicKeepsItsDurableChannelsForADay(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *testCluster) {
+		n := c.startNSQD("nsqd")
+		for _, topic := range []string{"older#ephemeral", "newer#ephemeral"} {
+			n.Create(topic, "archive")
+			n.Create(topic, "billing")
+			time.Sleep(time.Second)
+			n.Delete(topic, "")
+			time.Sleep(time.Minute)
+		}
+		// The leader looks for expired topics once an hour. Only the older one is a day old by then.
+		c.stopFor(23*time.Hour - 90*time.Second)
+		time.Sleep(time.Hour + 10*time.Second)
+		n.Publish("older#ephemeral")
+		n.Publish("newer#ephemeral")
+		if got := n.Received("older#ephemeral"); len(got) != 0 {
+			t.Errorf("after more than a day, the channels have received %v", got)
+		}
+		if got := n.Received("newer#ephemeral"); got["archive"] != 1 || got["billing"] != 1 {
+			t.Errorf("after less than a day, the channels have received %v", got)
+		}
+	})
+}

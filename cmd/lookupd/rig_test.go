@@ -26,6 +26,8 @@ type testCluster struct {
 	*memnet.Network
 	t     *testing.T
 	peers []*testPeer // These are the peers that have formed the cluster, named a, b, c and so on.
+
+	overdue *time.Timer // overdue fires after maxTestTime.
 }
 
 // runCluster runs a parallel test in a bubble, once size peers with these flags are healthy voters. With a size of 0,
@@ -36,7 +38,7 @@ func runCluster(t *testing.T, size int, test func(*testing.T, *testCluster), fla
 	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
 		overdue := time.AfterFunc(maxTestTime, func() { panic(t.Name() + " waits for something that does not happen") })
 		t.Cleanup(func() { overdue.Stop() })
-		c := &testCluster{Network: network, t: t}
+		c := &testCluster{Network: network, t: t, overdue: overdue}
 		for i := range size {
 			c.peers = append(c.peers, c.newPeer(string(rune('a'+i))))
 		}
@@ -70,6 +72,19 @@ func (c *testCluster) newPeer(name string, flags ...string) *testPeer {
 		}
 	})
 	return p
+}
+
+// stopFor stops all peers for a duration, which does not count towards maxTestTime. Days then pass at no cost.
+func (c *testCluster) stopFor(duration time.Duration) {
+	c.t.Helper()
+	for _, p := range c.peers {
+		p.stop()
+	}
+	c.overdue.Reset(duration + maxTestTime)
+	time.Sleep(duration)
+	for _, p := range c.peers {
+		p.start()
+	}
 }
 
 // leader waits until the running peers agree on a leader among them.

@@ -27,12 +27,13 @@ const Cluster = "test"
 type Authority struct{ tls.Certificate }
 
 // NewAuthority makes one of its own key.
-func NewAuthority(t testing.TB) *Authority {
+func NewAuthority(t testing.TB, changes ...func(*x509.Certificate)) *Authority {
 	t.Helper()
-	return &Authority{SelfSigned(t, func(c *x509.Certificate) {
+	asAuthority := func(c *x509.Certificate) {
 		c.Subject = pkix.Name{CommonName: "authority of " + t.Name()}
 		c.IsCA, c.BasicConstraintsValid, c.KeyUsage, c.URIs, c.ExtKeyUsage = true, true, x509.KeyUsageCertSign, nil, nil
-	}).TLS(t)}
+	}
+	return &Authority{SelfSigned(t, append(changes, asAuthority)...).TLS(t)}
 }
 
 // PEM returns the authorities' certificates.
