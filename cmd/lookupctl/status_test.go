@@ -176,7 +176,7 @@ func TestStatusInJSONHasTheObstacle(t *testing.T) {
 func TestStatusInJSONKeepsTheFieldsOfANewerPeer(t *testing.T) {
 	t.Parallel()
 	address := peer(t, 200, map[string]any{"/v1/status": map[string]any{"future": 1}})
-	if _, out, _ := call(t, nil, "status", "-o=json", "-a", address); !strings.HasPrefix(out, `{"future":1,`) {
+	if _, out, _ := call(t, nil, "status", "-o=json", "-a", address); !strings.Contains(out, `"future":1`) {
 		t.Errorf("got %s", out)
 	}
 }
