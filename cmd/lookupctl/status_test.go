@@ -230,6 +230,15 @@ func TestStatusSuggestsRemovalOnlyWithAQuorum(t *testing.T) {
 	}
 }
 
+func TestStatusAdvisesOnlyAnUpgradeOfARefusedOldPeer(t *testing.T) {
+	t.Parallel()
+	s := degraded()
+	s.Peers[0].TooOld, s.Peers[0].LastContactMS = true, 600_000
+	if step := nextStep(s.Peers[0], s); !strings.HasPrefix(step, "-> upgrade it") || strings.Contains(step, "remove") {
+		t.Errorf("the advice is %s", step)
+	}
+}
+
 func TestStatusAdvisesNoRestartOfAStuckPeer(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 // oldPeerPort responds to every call with the status of a peer of 0.5.4.
@@ -105,5 +106,15 @@ func TestOneOldPeerStopsNobodyEvenIfAllOthersRestart(t *testing.T) {
 		b.start()
 		await(t, "the cluster serves", func() bool { return a.daemon.node.Serving() == nil })
 		a.must(http.MethodPost, "/topic/create?topic=after", "")
+	})
+}
+
+func TestCheckAdvisesAnUpgradeOfARefusedOldPeer(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+		c.peers[2].downgrade()
+		found := c.peers[0].awaitRule("peers", api.LevelWarn, "c is refused, because it has 0.5.4")
+		if !strings.HasPrefix(found.Next, "upgrade it") || found.Command != "" {
+			t.Errorf("the advice is %q, with the command %q", found.Next, found.Command)
+		}
 	})
 }

@@ -31,6 +31,11 @@ func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
 			What:   fmt.Sprintf("the TLS handshake of %s with %s fails: %s", f.Status.SeenBy, p.Name, p.TLSError),
 			Impact: "the two cannot work in one cluster", Next: tlsAdvice(&f.Status),
 		})
+	} else if p.TooOld {
+		report(api.Finding{
+			What: p.Name + " " + p.Error, Impact: "it takes no part in the cluster",
+			Next: "upgrade it, and keep its data (see docs/upgrade.md)",
+		})
 	} else if p.Health != api.HealthOK {
 		// A peer that has stopped looks the same as one behind a firewall.
 		finding := api.Finding{

@@ -74,6 +74,7 @@ func redactPeer(p api.PeerStatus) api.PeerStatus {
 		DiskLow: p.DiskLow, DiskFull: p.DiskFull, FreeDisk: p.FreeDisk, DiskProblem: p.DiskProblem,
 		SlowWrites: p.SlowWrites,
 		Error:      p.Error, RestartProblem: p.RestartProblem, DataProblem: p.DataProblem, TLSError: p.TLSError,
+		TooOld: p.TooOld,
 		Awaited: api.AwaitedNSQDs{
 			Refused: p.Awaited.Refused, Running: p.Awaited.Running, Unconfirmed: p.Awaited.Unconfirmed,
 		},

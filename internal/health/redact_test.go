@@ -103,7 +103,7 @@ func TestPublicFieldsOfTheStatus(t *testing.T) {
 			version serving unavailable_ms on_no_quorum repair_channels repair_starting_nsqds wait_for_commit
 			bootstrap_expect clock_offset_ms sessions pending pending_ms orphans orphans_end_ms refused unlisted_topics
 			refusing disk_low disk_full free_disk disk_problem slow_writes uptime_ms stuck_ms error restart_problem
-			data_problem stopping tls_error`,
+			data_problem stopping tls_error too_old`,
 		"peers.awaited":    "refused running unconfirmed",
 		"peers.contacts":   "id age_ms no_gossip_ms",
 		"peers.foreign":    "id cluster_id address in_join",

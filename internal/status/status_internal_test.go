@@ -33,7 +33,7 @@ func TestDetailsOfThePreviousReleaseGetTheirMissingFields(t *testing.T) {
 func TestRefusedOldPeerIsNotSaidToBeSilent(t *testing.T) {
 	refusal := fmt.Errorf("dial: %w", &transport.OldPeerError{Node: "c-00000001", Version: "0.5.4"})
 	p := peerStatus(cluster.PolledPeer{ID: "c-00000001", Err: refusal}, details{}, statusRound{})
-	if p.Health != api.HealthDown || !strings.Contains(p.Error, "it has 0.5.4: upgrade it") {
+	if p.Health != api.HealthDown || !p.TooOld || !strings.Contains(p.Error, "it has 0.5.4") {
 		t.Errorf("the peer is %s: %s", p.Health, p.Error)
 	}
 }
