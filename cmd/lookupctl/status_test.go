@@ -149,6 +149,26 @@ func TestStatusAdvisesNoRestartWhileTheWaitWouldFail(t *testing.T) {
 	}
 }
 
+func TestStatusNamesAnUnsupportedReleaseInEveryState(t *testing.T) {
+	t.Parallel()
+	for state, wantCode := range map[api.State]int{
+		api.StateHealthy: exitOK, api.StateDegraded: exitUnhealthy, api.StateNoQuorum: exitNoQuorum,
+	} {
+		for _, isOld := range []bool{false, true} {
+			s := testutil.HealthyStatus()
+			s.State = state
+			if isOld {
+				s.Peers[0].Security.LocalAccess = nil
+			}
+			code, out, _ := call(t, nil, "status", "-a", peer(t, 200, map[string]any{"/v1/status": s}))
+			warns, namesIt := strings.Contains(out, "must wait"), strings.Contains(out, "a release before 0.6.0")
+			if code != wantCode || warns != isOld || namesIt != isOld {
+				t.Errorf("%s, with an old peer %t: status exits with %d:\n%s", state, isOld, code, out)
+			}
+		}
+	}
+}
+
 func TestStatusInJSONHasTheObstacle(t *testing.T) {
 	t.Parallel()
 	unstartable := testutil.HealthyStatus()

@@ -94,3 +94,9 @@ func TestClientsRuleIsUnknownWithoutAllRecords(t *testing.T) {
 		t.Errorf("got %+v", c.Findings)
 	}
 }
+
+func TestBadRequestOfAPeerIsAnIncompatibleRelease(t *testing.T) {
+	if got := health.DescribeRefusal(api.ClientPeer, api.ReasonBadRequest); got != "incompatible release" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -33,7 +33,7 @@ func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
 		})
 	} else if p.TooOld {
 		report(api.Finding{
-			What: p.Name + " " + p.Error, Impact: "it takes no part in the cluster",
+			What: p.Name + " " + p.Error, Impact: "it cannot work in one cluster with " + f.Status.SeenBy,
 			Next: "upgrade it, and keep its data (see docs/upgrade.md)",
 		})
 	} else if p.Health != api.HealthOK {
