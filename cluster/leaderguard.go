@@ -11,11 +11,13 @@ import (
 // errLeaderNotChecked tells a leader why a starting peer rejects its request. The next request is checked again.
 var errLeaderNotChecked = errors.New("the starting peer has a later term, and cannot tell yet whether its log is ahead")
 
-// leaderGuard keeps a starting peer from taking over a majority that has returned to older copies of its disks.
+// leaderGuard keeps a starting peer from taking over a majority that has returned to older copies of its disks. It
+// stands in for the lineageGuard during an upgrade from 0.6.0.
 //
 // A leader steps down when a response shows a later term. The starting peer would then win the election with the
 // entries that the majority has forgotten, and all other peers would exit to keep what they have applied since.
 type leaderGuard struct {
+	isNeeded     func() bool // See Node.upgradeCondition.
 	onFatal      func(error)
 	timeouts     *timeouts
 	raft         *replica
@@ -27,7 +29,7 @@ type leaderGuard struct {
 // check returns nil if Raft may respond to a request from the leader of term. A leader that has lost its majority
 // needs no response, because it steps down by itself.
 func (g *leaderGuard) check(ctx context.Context, leader registry.NodeID, term uint64) error {
-	if term >= g.raft.CurrentTerm() || g.availability.Ready() == nil {
+	if term >= g.raft.CurrentTerm() || g.availability.Ready() == nil || !g.isNeeded() {
 		return nil
 	}
 	lastTerm, lastIndex := g.raft.lastEntry()

@@ -31,6 +31,7 @@ func TestStartingPeerDeposesNoLeaderThatItWouldReplace(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T) {
 			n := newIdleNode(t, 3, 0)
+			n.leaderGuard.isNeeded = func() bool { return true }
 			must(t, n.raftLog.StoreLog(&raft.Log{Index: 2, Term: 4, Type: raft.LogNoop}))
 			must(t, n.stubs[peerC].appendEntries(&raft.AppendEntriesRequest{Term: 6}))
 			leader := n.stubs[peerB]
@@ -56,7 +57,7 @@ func TestStartingPeerDeposesNoLeaderThatItWouldReplace(t *testing.T) {
 				t.Errorf("after a heartbeat, the peer %s", got)
 			}
 			snapshot := &raft.InstallSnapshotRequest{RPCHeader: leader.header(), Term: test.leaderTerm}
-			if got := reaction(n.admit(testContext(t), snapshot)); got != test.want {
+			if got := reaction(n.admit(testContext(t), peerB, snapshot)); got != test.want {
 				t.Errorf("after a snapshot, the peer %s", got)
 			}
 			n.starting.clear()

@@ -85,7 +85,7 @@ func TestRaftReceivesNoRequestUntilOpenHasSucceeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		if New(Config{}).admit(ctx, &raft.RequestVoteRequest{}) == nil {
+		if New(Config{}).admit(ctx, peerB, &raft.RequestVoteRequest{}) == nil {
 			t.Error("a request for a vote was admitted")
 		}
 	})
@@ -93,10 +93,13 @@ func TestRaftReceivesNoRequestUntilOpenHasSucceeded(t *testing.T) {
 
 // installSnapshot sends the node a snapshot that ends at index in term 3.
 func (s *stubPeer) installSnapshot(index uint64, size int64, data io.Reader) error {
-	to := s.node.ID()
+	to, term := s.node.ID(), uint64(3)
+	if index <= s.node.raft.CommitIndex() { // Any other term would be another history.
+		term = s.node.raftLog.Lineage().At(index).Number
+	}
 	return s.Transport().InstallSnapshot(raft.ServerID(to), raft.ServerAddress(to), &raft.InstallSnapshotRequest{
 		RPCHeader: s.header(), SnapshotVersion: raft.SnapshotVersionMax,
-		Term: 3, LastLogTerm: 3, LastLogIndex: index, Size: size, ConfigurationIndex: 1,
+		Term: 3, LastLogTerm: term, LastLogIndex: index, Size: size, ConfigurationIndex: 1,
 		Configuration: raft.EncodeConfiguration(s.node.raft.GetConfiguration().Configuration()),
 	}, &raft.InstallSnapshotResponse{}, data)
 }

@@ -16,10 +16,11 @@ func TestRestartedPeerIsAnOldCopyOnlyIfItLacksCommittedEntries(t *testing.T) {
 		n := newIdleNode(t, 3, 0)
 		n.setStatuses(peerStatuses{peerB: {LastLogTerm: 2, LastLogIndex: 9, CommitIndex: 8}})
 		n.peers.statuses(testContext(t), []registry.NodeID{peerB})
+		must(t, n.stubs[peerB].Disconnect())
 		for index, want := range map[uint64]error{7: transport.ErrOldCopy, 8: nil} {
 			restarted := transport.New(transport.Config{
-				Node: peerB, Epoch: 2, Began: transport.Progress{Term: 2, Index: index}, ClusterID: n.ClusterID,
-				Stack: n.nw.Host("b"), Logger: n.log,
+				Node: peerB, Epoch: 2, ClusterID: n.ClusterID, Stack: n.nw.Host("b"), Logger: n.log,
+				Began:   func() transport.Progress { return transport.Progress{Term: 2, Index: index} },
 				Resolve: func(registry.NodeID) (string, bool) { return n.PeerAddr(), true },
 			})
 			err := restarted.Call(testContext(t), n.ID(), &peerpb.ConfirmRequest{}, &peerpb.ConfirmResponse{})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store/lineage"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
@@ -51,12 +52,16 @@ func (n *Node) openRaft(founders []registry.NodeID) error {
 			return err
 		}
 	}
-	snapshots.Stored = n.exitIfLogReplaced
-	logs, err := raft.NewLogCache(logCacheEntries, guardedLog{n.raftLog, n.fsm, n.cfg.OnFatal})
+	snapshots.Stored = func(end raftlog.Position) {
+		_ = n.raftLog.Snapshotted(end, *cmp.Or(n.guard.offered.Load(), &lineage.Lineage{})) // A failure is fatal.
+		n.exitIfLogReplaced(end)
+	}
+	logs, err := raft.NewLogCache(logCacheEntries, n.raftLog)
 	if err != nil {
 		return err
 	}
-	started, err := raft.NewRaft(cfg, n.fsm, logs, n.raftLog, snapshots, n.net.Transport())
+	n.guard.entries = logs
+	started, err := raft.NewRaft(cfg, committingFSM{n.fsm, n.raftLog}, logs, n.raftLog, snapshots, n.net.Transport())
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

@@ -146,10 +146,13 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 }
 
 // awaitFitToServe is the condition of the first barrier, and so of readiness. The format must be fsm.OldestFormat or
-// later, and the registry must be the cluster's.
+// later, and during an upgrade the start check must pass.
 func (r *reader) awaitFitToServe(ctx context.Context, index uint64) error {
 	if !hasSupportedFormat(r.fsm) {
 		return errOldFormat
+	}
+	if !r.startCheck.isNeeded() {
+		return nil
 	}
 	select {
 	case <-r.startCheck.begin(index):

@@ -50,7 +50,6 @@ func TestReadsAndBackupsWaitUntilTheReadIndexIsApplied(t *testing.T) {
 		n := newIdleNode(t, 3, 0)
 		n.followLeader(peerB, 2)
 		n.start(n.index.run)
-		n.passStartCheck()
 		n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat})
 		n.stubs[peerB].respondWith(readIndexResponse(3))
 		if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {

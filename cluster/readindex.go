@@ -26,6 +26,7 @@ type readIndex struct {
 	raft     *replica
 	net      *transport.Network
 	leader   *leaderWatch
+	guard    *lineageGuard
 	onFatal  func(error)
 	wake     chan struct{} // Tells run that the next round has a reader.
 
@@ -116,6 +117,9 @@ func (r *readIndex) followerRound(ctx context.Context, leader *leadership) (uint
 	if resp.Code != peerpb.Code_CODE_OK {
 		return 0, fmt.Errorf("%w: %s responded with %v", errUnconfirmed, leader.id.Name(), resp.Code)
 	}
+	if err := r.guard.checkReadIndex(leader.id, resp); err != nil {
+		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
+	}
 	return resp.Index, nil
 }
 
@@ -131,7 +135,8 @@ func (r *readIndex) handleReadIndex(ctx context.Context, req *peerpb.ReadIndexRe
 		index, err = r.get(ctx)
 	}
 	if err == nil {
-		resp.Code, resp.Index = peerpb.Code_CODE_OK, index
+		term := r.raft.entries.Lineage().At(index)
+		resp.Code, resp.Index, resp.Term, resp.TermId = peerpb.Code_CODE_OK, index, term.Number, term.ID
 		r.net.ExpediteCommit(transport.From(ctx), index)
 	}
 	return resp

@@ -14,13 +14,15 @@ import (
 // errNotCompared means that another attempt is needed, because a peer has not responded or was at another index.
 var errNotCompared = errors.New("the registry has not been compared yet")
 
-// startCheck keeps a starting peer from serving until it has compared its registry with the cluster's.
+// startCheck keeps a starting peer from serving until it has compared its registry with the cluster's. It stands in
+// for the lineageGuard during an upgrade from 0.6.0.
 //
 // Raft assumes that no peer forgets a committed entry. If a majority has returned to older copies of its disks and has
 // gone on from there, a peer that was down meanwhile skips the entries that its snapshot seems to cover. It then has a
 // mix of two histories, and no read barrier shows that.
 type startCheck struct {
 	id           registry.NodeID
+	isNeeded     func() bool // See Node.upgradeCondition.
 	onFatal      func(error)
 	raft         *replica
 	fsm          *fsm.FSM
@@ -74,7 +76,7 @@ func (c *startCheck) compare(ctx context.Context, index uint64) error {
 		return isQuorum(voters, append(slices.Collect(maps.Keys(statuses)), c.id)...)
 	}
 	statuses, errs := c.peers.query(ctx, without(members, c.id), brief, isEnough)
-	mine, others := c.fsm.HashMarks(), hashesOf(statuses)
+	mine, others := c.fsm.HashMarks(), c.peers.hashesOf(statuses)
 	if _, err := difference(mine, others, len(members)); err != nil {
 		return err
 	}

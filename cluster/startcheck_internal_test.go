@@ -3,9 +3,7 @@ package cluster
 import (
 	"errors"
 	"testing"
-	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -59,6 +57,7 @@ func TestFollowerWaitsWhileOnlyTheLeaderDiffers(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newIdleFollower(t)
 		n.starting.set(ErrNotReady, 0)
+		n.startCheck.isNeeded = func() bool { return true }
 		own := n.fsm.HashMarks()[0]
 		leaderHas := func(applied, hash uint64) {
 			n.setStatuses(peerStatuses{peerB: {
@@ -106,72 +105,6 @@ func TestOnlyAPeerBeyondTheReadIndexIsAhead(t *testing.T) {
 		if err, fatal := round(func() {}), n.fatalError(); !errors.Is(err, ErrAhead) || !errors.Is(fatal, ErrAhead) {
 			t.Errorf("the round fails with %v, and the peer exits with %v", err, fatal)
 		}
-	})
-}
-
-func TestCheckSuperseded(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		n := newIdleNode(t, 3, 0)
-		n.clusterID.Store(new("old")) // All stubs are now of another cluster.
-		met := map[registry.NodeID]uint64{peerB: 1}
-		recovered := n.greet(met).errs
-		self := n.ID()
-		three, alone := []registry.NodeID{self, peerB, peerC}, []registry.NodeID{self}
-		sawLeader := func(ago time.Duration) peerStatuses {
-			return peerStatuses{peerC: {LastContactMs: ago.Milliseconds()}}
-		}
-		for name, test := range map[string]struct {
-			greeting        greeting
-			voters, members []registry.NodeID
-			want            error
-		}{
-			"nobody else responds": {greeting{nil, recovered, met}, three, three, ErrSuperseded},
-			"a peer never had a leader": {
-				greeting{sawLeader(-time.Millisecond), recovered, met}, three, three, ErrSuperseded,
-			},
-			"had one long ago":    {greeting{sawLeader(rebootTime), recovered, met}, three, three, ErrSuperseded},
-			"had one lately":      {greeting{sawLeader(rebootTime - time.Second), recovered, met}, three, three, nil},
-			"a peer leads":        {greeting{sawLeader(0), recovered, met}, three, three, nil},
-			"recovered non-voter": {greeting{nil, recovered, met}, without(three, peerB), three, ErrSuperseded},
-			"the only voter":      {greeting{nil, recovered, met}, alone, three, nil},
-			"recovered ex-member": {greeting{nil, recovered, met}, without(three, peerB), without(three, peerB), nil},
-			"peers are down":      {greeting{nil, peerErrors{peerB: errors.New("refused")}, met}, three, three, nil},
-			"outlived":            {greeting{nil, recovered, nil}, three, three, nil},
-		} {
-			if err := test.greeting.checkSuperseded(self, test.voters, test.members); !errors.Is(err, test.want) {
-				t.Errorf("%s: got %v, want %v", name, err, test.want)
-			}
-		}
-	})
-}
-
-func TestLeaderMayOverwriteOnlyEntriesThatAreNotApplied(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		n, leadersLog := newIdleNode(t, 3, 0), newIdleNode(t, 3, 0).raftLog
-		send := func(term, index, previousTerm, commit uint64) error {
-			entry := &raft.Log{Index: index, Term: term, Data: encodeCommand(t, peerB, index, registry.Noop{})}
-			must(t, leadersLog.StoreLog(entry)) // This gives it a checksum.
-			return n.stubs[peerB].appendEntries(&raft.AppendEntriesRequest{
-				Term: term, PrevLogEntry: index - 1, PrevLogTerm: previousTerm, Entries: []*raft.Log{entry},
-				LeaderCommitIndex: commit,
-			})
-		}
-		termAt := func(index uint64) uint64 {
-			var entry raft.Log
-			must(t, n.raftLog.GetLog(index, &entry))
-			return entry.Term
-		}
-		must(t, errors.Join(send(2, 2, 1, 0), send(2, 3, 2, 2), n.WaitApplied(testContext(t), 2)))
-		must(t, send(3, 3, 2, 2))
-		if err := n.fatalError(); err != nil || termAt(3) != 3 {
-			t.Errorf("the uncommitted entry has term %d, and the peer exits with %v", termAt(3), err)
-		}
-		must(t, send(4, 2, 1, 0))
-		if err := n.fatalError(); !errors.Is(err, ErrAhead) || termAt(2) != 2 || termAt(3) != 3 {
-			t.Errorf("the applied entry has term %d, and the peer exits with %v", termAt(2), err)
-		}
-		// A snapshot replaces the whole log.
-		must(t, errors.Join(guardedLog{n.raftLog, n.fsm, n.cfg.OnFatal}.DeleteRange(1, 3), n.fatalError()))
 	})
 }
 

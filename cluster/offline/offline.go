@@ -22,6 +22,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
+	"github.com/lookupd/lookupd/store/lineage"
 )
 
 // Peer is what the data directory of a stopped peer holds.
@@ -39,6 +40,9 @@ type Peer struct {
 	LostEntries uint64 `json:"lost_entries,omitempty"`
 	// Mismatch is not nil if the files do not belong together, so that a start and a recovery fail.
 	Mismatch error `json:"-"`
+	// Lineage is the history in the log. KeepsLineage is false if the peer has last run a release that ignores it.
+	Lineage      lineage.Lineage `json:"-"`
+	KeepsLineage bool            `json:"-"`
 	// Voters and NonVoters are the latest configuration, committed or not.
 	Voters    []registry.NodeID `json:"voters"`
 	NonVoters []registry.NodeID `json:"non_voters"`
@@ -48,6 +52,9 @@ type Peer struct {
 func (p Peer) Compare(other Peer) int {
 	return cmp.Or(cmp.Compare(p.LastTerm, other.LastTerm), cmp.Compare(p.LastIndex, other.LastIndex))
 }
+
+// Lacks reports whether p's log lacks an entry that other has seen committed.
+func (p Peer) Lacks(other Peer) bool { return p.Lineage.Lacks(other.Lineage, other.Lineage.Committed) }
 
 // Examine reads a data directory without changing it. Its errors are
 // datadir.OpenOffline's.
@@ -60,7 +67,8 @@ func Examine(path string) (p Peer, err error) {
 	p = Peer{
 		Path: path, ID: o.Identity.NodeID, ClusterID: o.Identity.ClusterID, Epoch: o.Identity.Epoch, Term: o.Term,
 		FirstLog: o.First.Index, LastTerm: o.Last.Term, LastIndex: o.Last.Index, Mismatch: o.Mismatch,
-		Voters: []registry.NodeID{}, NonVoters: []registry.NodeID{},
+		Voters: []registry.NodeID{}, NonVoters: []registry.NodeID{}, Lineage: o.Lineage,
+		KeepsLineage: o.Identity.KeepsLineage,
 	}
 	var configuration raft.Configuration
 	if len(o.Snapshots) > 0 {

@@ -91,8 +91,9 @@ func TestExamineAndRebuildSeeSnapshotAndLog(t *testing.T) {
 				Path: path, ID: got.ID, ClusterID: clusterID, Epoch: 1, Term: 1,
 				FirstLog: tt.first, LastTerm: 1, LastIndex: tt.last, Snapshot: tt.snapshot,
 				Voters: append(ids{}, tt.voters...), NonVoters: append(ids{}, tt.nonVoters...),
+				Lineage: got.Lineage, KeepsLineage: true,
 			}
-			if !reflect.DeepEqual(got, want) {
+			if !reflect.DeepEqual(got, want) || got.Lineage.Last != tt.last || got.Lineage.Committed != tt.snapshot {
 				t.Errorf("Examine() = %+v, want %+v", got, want)
 			}
 			must(t, offline.Rebuild(path, t.TempDir(), func(r io.Reader) error {
@@ -136,7 +137,7 @@ func TestReadLogStartsAndStopsWhereItIsTold(t *testing.T) {
 
 func TestExamineReportsTheLogOfAnotherPeer(t *testing.T) {
 	t.Parallel()
-	peer, err := offline.Examine(writePeer(t, func(p *peerData) { must(t, p.log.SetOwner("b-00000002", 1)) }))
+	peer, err := offline.Examine(writePeer(t, func(p *peerData) { must(t, p.log.SetOwner("b-00000002", 0, 1)) }))
 	if err != nil || !errors.Is(peer.Mismatch, datadir.ErrLogForeign) {
 		t.Errorf("Examine() = %+v, %v, want the mismatch ErrLogForeign", peer, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -48,6 +49,7 @@ func Recover(path string) (p Peer, err error) {
 	rand.Read(next[:]) // never fails
 	recovered := id
 	recovered.ClusterID, recovered.Founders = hex.EncodeToString(next[:]), nil
+	recovered.Recovery = datadir.Recovery{At: time.Now().UnixMilli(), Epoch: id.Epoch}
 	if err := rewriteRaft(dir, id, recovered.ClusterID); err != nil {
 		return p, err
 	}

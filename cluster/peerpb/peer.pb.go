@@ -420,10 +420,14 @@ func (x *ReadIndexRequest) GetTerm() uint64 {
 }
 
 type ReadIndexResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=lookupd.peer.v1.Code" json:"code,omitempty"`
-	LeaderId      string                 `protobuf:"bytes,2,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
-	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Code     Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=lookupd.peer.v1.Code" json:"code,omitempty"`
+	LeaderId string                 `protobuf:"bytes,2,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	Index    uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The term of the leader's entry at index, and the ID of that term (see
+	// package lineage). Each is 0 if it is unknown.
+	Term          uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	TermId        uint64 `protobuf:"fixed64,5,opt,name=term_id,json=termId,proto3" json:"term_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -475,6 +479,20 @@ func (x *ReadIndexResponse) GetLeaderId() string {
 func (x *ReadIndexResponse) GetIndex() uint64 {
 	if x != nil {
 		return x.Index
+	}
+	return 0
+}
+
+func (x *ReadIndexResponse) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *ReadIndexResponse) GetTermId() uint64 {
+	if x != nil {
+		return x.TermId
 	}
 	return 0
 }
@@ -607,7 +625,10 @@ type StatusRequest struct {
 	PendingTopic   string `protobuf:"bytes,9,opt,name=pending_topic,json=pendingTopic,proto3" json:"pending_topic,omitempty"`
 	PendingChannel string `protobuf:"bytes,10,opt,name=pending_channel,json=pendingChannel,proto3" json:"pending_channel,omitempty"`
 	// brief, if set, says that the response needs neither about nor contacts.
-	Brief         bool `protobuf:"varint,11,opt,name=brief,proto3" json:"brief,omitempty"`
+	Brief bool `protobuf:"varint,11,opt,name=brief,proto3" json:"brief,omitempty"`
+	// history, if set, describes the log of the asking peer, and asks for that of
+	// the other one.
+	History       *History `protobuf:"bytes,12,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -677,6 +698,13 @@ func (x *StatusRequest) GetBrief() bool {
 	return false
 }
 
+func (x *StatusRequest) GetHistory() *History {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -702,6 +730,7 @@ type StatusResponse struct {
 	// contacts comes with about, and always includes the sender. Release 0.6.0
 	// has them only inside about.
 	Contacts      []*Contact `protobuf:"bytes,42,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	History       *History   `protobuf:"bytes,43,opt,name=history,proto3" json:"history,omitempty"` // See StatusRequest.history.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -869,6 +898,66 @@ func (x *StatusResponse) GetContacts() []*Contact {
 	return nil
 }
 
+func (x *StatusResponse) GetHistory() *History {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// History describes a peer's log.
+type History struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // A new peer exchanges statuses with any cluster.
+	Lineage       []byte                 `protobuf:"bytes,2,opt,name=lineage,proto3" json:"lineage,omitempty"`                      // See package lineage for the encoding.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *History) Reset() {
+	*x = History{}
+	mi := &file_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *History) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*History) ProtoMessage() {}
+
+func (x *History) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use History.ProtoReflect.Descriptor instead.
+func (*History) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *History) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *History) GetLineage() []byte {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
 // Contact says how long ago a member last responded to the sender.
 type Contact struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -880,7 +969,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +981,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +994,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Contact) GetNodeId() string {
@@ -935,7 +1024,7 @@ type OrphanGroup struct {
 
 func (x *OrphanGroup) Reset() {
 	*x = OrphanGroup{}
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1036,7 @@ func (x *OrphanGroup) String() string {
 func (*OrphanGroup) ProtoMessage() {}
 
 func (x *OrphanGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1049,7 @@ func (x *OrphanGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanGroup.ProtoReflect.Descriptor instead.
 func (*OrphanGroup) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OrphanGroup) GetNodeId() string {
@@ -995,7 +1084,7 @@ type HashMark struct {
 
 func (x *HashMark) Reset() {
 	*x = HashMark{}
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1096,7 @@ func (x *HashMark) String() string {
 func (*HashMark) ProtoMessage() {}
 
 func (x *HashMark) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1109,7 @@ func (x *HashMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashMark.ProtoReflect.Descriptor instead.
 func (*HashMark) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HashMark) GetIndex() uint64 {
@@ -1050,7 +1139,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1151,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1164,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinRequest) GetNodeId() string {
@@ -1120,7 +1209,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1221,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1234,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinResponse) GetCode() Code {
@@ -1202,7 +1291,7 @@ type AgreeRequest struct {
 
 func (x *AgreeRequest) Reset() {
 	*x = AgreeRequest{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1303,7 @@ func (x *AgreeRequest) String() string {
 func (*AgreeRequest) ProtoMessage() {}
 
 func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1316,7 @@ func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeRequest.ProtoReflect.Descriptor instead.
 func (*AgreeRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AgreeRequest) GetMembers() []string {
@@ -1250,7 +1339,7 @@ type AgreeResponse struct {
 
 func (x *AgreeResponse) Reset() {
 	*x = AgreeResponse{}
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1262,7 +1351,7 @@ func (x *AgreeResponse) String() string {
 func (*AgreeResponse) ProtoMessage() {}
 
 func (x *AgreeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1275,7 +1364,7 @@ func (x *AgreeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeResponse.ProtoReflect.Descriptor instead.
 func (*AgreeResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AgreeResponse) GetCode() Code {
@@ -1326,7 +1415,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1427,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1440,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveRequest) GetNodeId() string {
@@ -1395,7 +1484,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1496,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1509,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveResponse) GetCode() Code {
@@ -1469,7 +1558,7 @@ type Voters struct {
 
 func (x *Voters) Reset() {
 	*x = Voters{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1570,7 @@ func (x *Voters) String() string {
 func (*Voters) ProtoMessage() {}
 
 func (x *Voters) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1583,7 @@ func (x *Voters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Voters.ProtoReflect.Descriptor instead.
 func (*Voters) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Voters) GetAll() uint32 {
@@ -1522,7 +1611,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1623,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1636,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -1574,7 +1663,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1675,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1688,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TransferResponse) GetCode() Code {
@@ -1625,7 +1714,7 @@ type AutopilotRequest struct {
 
 func (x *AutopilotRequest) Reset() {
 	*x = AutopilotRequest{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1726,7 @@ func (x *AutopilotRequest) String() string {
 func (*AutopilotRequest) ProtoMessage() {}
 
 func (x *AutopilotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1739,7 @@ func (x *AutopilotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotRequest.ProtoReflect.Descriptor instead.
 func (*AutopilotRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 type AutopilotResponse struct {
@@ -1664,7 +1753,7 @@ type AutopilotResponse struct {
 
 func (x *AutopilotResponse) Reset() {
 	*x = AutopilotResponse{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1765,7 @@ func (x *AutopilotResponse) String() string {
 func (*AutopilotResponse) ProtoMessage() {}
 
 func (x *AutopilotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1778,7 @@ func (x *AutopilotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotResponse.ProtoReflect.Descriptor instead.
 func (*AutopilotResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AutopilotResponse) GetCode() Code {
@@ -1725,15 +1814,19 @@ type Hello struct {
 	Epoch       uint64                 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // of from
 	RunId       []byte                 `protobuf:"bytes,8,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`             // of from's process, 16 random bytes
 	// Raft's term and last index when from's process started, 0 if it does not say.
-	BeganTerm     uint64 `protobuf:"varint,9,opt,name=began_term,json=beganTerm,proto3" json:"began_term,omitempty"`
-	BeganIndex    uint64 `protobuf:"varint,10,opt,name=began_index,json=beganIndex,proto3" json:"began_index,omitempty"`
+	BeganTerm  uint64 `protobuf:"varint,9,opt,name=began_term,json=beganTerm,proto3" json:"began_term,omitempty"`
+	BeganIndex uint64 `protobuf:"varint,10,opt,name=began_index,json=beganIndex,proto3" json:"began_index,omitempty"`
+	// The start before epoch according to from's data, and the address that from
+	// advertises. Release 0.6.0 sends neither.
+	PreviousEpoch uint64 `protobuf:"varint,11,opt,name=previous_epoch,json=previousEpoch,proto3" json:"previous_epoch,omitempty"`
+	Address       string `protobuf:"bytes,12,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1838,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1851,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Hello) GetMinProtocol() uint32 {
@@ -1831,6 +1924,20 @@ func (x *Hello) GetBeganIndex() uint64 {
 	return 0
 }
 
+func (x *Hello) GetPreviousEpoch() uint64 {
+	if x != nil {
+		return x.PreviousEpoch
+	}
+	return 0
+}
+
+func (x *Hello) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // Welcome answers Hello; after a refusal the connection is closed.
 type Welcome struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -1843,13 +1950,19 @@ type Welcome struct {
 	RemovalCommitted bool                   `protobuf:"varint,7,opt,name=removal_committed,json=removalCommitted,proto3" json:"removal_committed,omitempty"` // with REFUSAL_REMOVED: no later change can take it back
 	BeganTerm        uint64                 `protobuf:"varint,8,opt,name=began_term,json=beganTerm,proto3" json:"began_term,omitempty"`                      // as in Hello
 	BeganIndex       uint64                 `protobuf:"varint,9,opt,name=began_index,json=beganIndex,proto3" json:"began_index,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	PreviousEpoch    uint64                 `protobuf:"varint,10,opt,name=previous_epoch,json=previousEpoch,proto3" json:"previous_epoch,omitempty"` // as in Hello
+	Address          string                 `protobuf:"bytes,11,opt,name=address,proto3" json:"address,omitempty"`
+	// With REFUSAL_FOREIGN_CLUSTER: how long ago the peer was recovered, and its
+	// uptime if this is its first start since. Each is 0 if it is unknown.
+	RecoveredMs   int64 `protobuf:"varint,12,opt,name=recovered_ms,json=recoveredMs,proto3" json:"recovered_ms,omitempty"`
+	FirstRunMs    int64 `protobuf:"varint,13,opt,name=first_run_ms,json=firstRunMs,proto3" json:"first_run_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1974,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1987,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Welcome) GetRefusal() Refusal {
@@ -1940,6 +2053,34 @@ func (x *Welcome) GetBeganIndex() uint64 {
 	return 0
 }
 
+func (x *Welcome) GetPreviousEpoch() uint64 {
+	if x != nil {
+		return x.PreviousEpoch
+	}
+	return 0
+}
+
+func (x *Welcome) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Welcome) GetRecoveredMs() int64 {
+	if x != nil {
+		return x.RecoveredMs
+	}
+	return 0
+}
+
+func (x *Welcome) GetFirstRunMs() int64 {
+	if x != nil {
+		return x.FirstRunMs
+	}
+	return 0
+}
+
 var File_peer_proto protoreflect.FileDescriptor
 
 const file_peer_proto_rawDesc = "" +
@@ -1957,11 +2098,13 @@ const file_peer_proto_rawDesc = "" +
 	"\x10ReadIndexRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"q\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"\x9e\x01\n" +
 	"\x11ReadIndexResponse\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.lookupd.peer.v1.CodeR\x04code\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"C\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x17\n" +
+	"\aterm_id\x18\x05 \x01(\x06R\x06termId\"C\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
@@ -1970,14 +2113,15 @@ const file_peer_proto_rawDesc = "" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
-	"not_leader\x18\x03 \x01(\bR\tnotLeader\"\xb5\x01\n" +
+	"not_leader\x18\x03 \x01(\bR\tnotLeader\"\xe9\x01\n" +
 	"\rStatusRequest\x12\x1b\n" +
 	"\tpoll_term\x18\x01 \x01(\x04R\bpollTerm\x12#\n" +
 	"\rclients_query\x18\b \x01(\fR\fclientsQuery\x12#\n" +
 	"\rpending_topic\x18\t \x01(\tR\fpendingTopic\x12'\n" +
 	"\x0fpending_channel\x18\n" +
 	" \x01(\tR\x0ependingChannel\x12\x14\n" +
-	"\x05brief\x18\v \x01(\bR\x05brief\"\xe6\x05\n" +
+	"\x05brief\x18\v \x01(\bR\x05brief\x122\n" +
+	"\ahistory\x18\f \x01(\v2\x18.lookupd.peer.v1.HistoryR\ahistory\"\x9a\x06\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
@@ -1998,8 +2142,13 @@ const file_peer_proto_rawDesc = "" +
 	"\vunavailable\x18! \x01(\bR\vunavailable\x12\x18\n" +
 	"\aclients\x18( \x01(\fR\aclients\x123\n" +
 	"\x13has_pending_channel\x18) \x01(\bH\x00R\x11hasPendingChannel\x88\x01\x01\x124\n" +
-	"\bcontacts\x18* \x03(\v2\x18.lookupd.peer.v1.ContactR\bcontactsB\x16\n" +
-	"\x14_has_pending_channel\"9\n" +
+	"\bcontacts\x18* \x03(\v2\x18.lookupd.peer.v1.ContactR\bcontacts\x122\n" +
+	"\ahistory\x18+ \x01(\v2\x18.lookupd.peer.v1.HistoryR\ahistoryB\x16\n" +
+	"\x14_has_pending_channel\"B\n" +
+	"\aHistory\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
+	"\alineage\x18\x02 \x01(\fR\alineage\"9\n" +
 	"\aContact\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\"Z\n" +
@@ -2056,7 +2205,7 @@ const file_peer_proto_rawDesc = "" +
 	"\x11AutopilotResponse\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.lookupd.peer.v1.CodeR\x04code\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x14\n" +
-	"\x05state\x18\b \x01(\fR\x05state\"\xa8\x02\n" +
+	"\x05state\x18\b \x01(\fR\x05state\"\xe9\x02\n" +
 	"\x05Hello\x12!\n" +
 	"\fmin_protocol\x18\x01 \x01(\rR\vminProtocol\x12!\n" +
 	"\fmax_protocol\x18\x02 \x01(\rR\vmaxProtocol\x12)\n" +
@@ -2071,7 +2220,9 @@ const file_peer_proto_rawDesc = "" +
 	"began_term\x18\t \x01(\x04R\tbeganTerm\x12\x1f\n" +
 	"\vbegan_index\x18\n" +
 	" \x01(\x04R\n" +
-	"beganIndex\"\xab\x02\n" +
+	"beganIndex\x12%\n" +
+	"\x0eprevious_epoch\x18\v \x01(\x04R\rpreviousEpoch\x12\x18\n" +
+	"\aaddress\x18\f \x01(\tR\aaddress\"\xb1\x03\n" +
 	"\aWelcome\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.lookupd.peer.v1.RefusalR\arefusal\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\rR\bprotocol\x12\x1d\n" +
@@ -2084,7 +2235,13 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"began_term\x18\b \x01(\x04R\tbeganTerm\x12\x1f\n" +
 	"\vbegan_index\x18\t \x01(\x04R\n" +
-	"beganIndex*\x8f\x02\n" +
+	"beganIndex\x12%\n" +
+	"\x0eprevious_epoch\x18\n" +
+	" \x01(\x04R\rpreviousEpoch\x12\x18\n" +
+	"\aaddress\x18\v \x01(\tR\aaddress\x12!\n" +
+	"\frecovered_ms\x18\f \x01(\x03R\vrecoveredMs\x12 \n" +
+	"\ffirst_run_ms\x18\r \x01(\x03R\n" +
+	"firstRunMs*\x8f\x02\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aCODE_OK\x10\x01\x12\x13\n" +
@@ -2134,7 +2291,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_peer_proto_goTypes = []any{
 	(Code)(0),                 // 0: lookupd.peer.v1.Code
 	(Kind)(0),                 // 1: lookupd.peer.v1.Kind
@@ -2147,43 +2304,46 @@ var file_peer_proto_goTypes = []any{
 	(*ConfirmResponse)(nil),   // 8: lookupd.peer.v1.ConfirmResponse
 	(*StatusRequest)(nil),     // 9: lookupd.peer.v1.StatusRequest
 	(*StatusResponse)(nil),    // 10: lookupd.peer.v1.StatusResponse
-	(*Contact)(nil),           // 11: lookupd.peer.v1.Contact
-	(*OrphanGroup)(nil),       // 12: lookupd.peer.v1.OrphanGroup
-	(*HashMark)(nil),          // 13: lookupd.peer.v1.HashMark
-	(*JoinRequest)(nil),       // 14: lookupd.peer.v1.JoinRequest
-	(*JoinResponse)(nil),      // 15: lookupd.peer.v1.JoinResponse
-	(*AgreeRequest)(nil),      // 16: lookupd.peer.v1.AgreeRequest
-	(*AgreeResponse)(nil),     // 17: lookupd.peer.v1.AgreeResponse
-	(*RemoveRequest)(nil),     // 18: lookupd.peer.v1.RemoveRequest
-	(*RemoveResponse)(nil),    // 19: lookupd.peer.v1.RemoveResponse
-	(*Voters)(nil),            // 20: lookupd.peer.v1.Voters
-	(*TransferRequest)(nil),   // 21: lookupd.peer.v1.TransferRequest
-	(*TransferResponse)(nil),  // 22: lookupd.peer.v1.TransferResponse
-	(*AutopilotRequest)(nil),  // 23: lookupd.peer.v1.AutopilotRequest
-	(*AutopilotResponse)(nil), // 24: lookupd.peer.v1.AutopilotResponse
-	(*Hello)(nil),             // 25: lookupd.peer.v1.Hello
-	(*Welcome)(nil),           // 26: lookupd.peer.v1.Welcome
+	(*History)(nil),           // 11: lookupd.peer.v1.History
+	(*Contact)(nil),           // 12: lookupd.peer.v1.Contact
+	(*OrphanGroup)(nil),       // 13: lookupd.peer.v1.OrphanGroup
+	(*HashMark)(nil),          // 14: lookupd.peer.v1.HashMark
+	(*JoinRequest)(nil),       // 15: lookupd.peer.v1.JoinRequest
+	(*JoinResponse)(nil),      // 16: lookupd.peer.v1.JoinResponse
+	(*AgreeRequest)(nil),      // 17: lookupd.peer.v1.AgreeRequest
+	(*AgreeResponse)(nil),     // 18: lookupd.peer.v1.AgreeResponse
+	(*RemoveRequest)(nil),     // 19: lookupd.peer.v1.RemoveRequest
+	(*RemoveResponse)(nil),    // 20: lookupd.peer.v1.RemoveResponse
+	(*Voters)(nil),            // 21: lookupd.peer.v1.Voters
+	(*TransferRequest)(nil),   // 22: lookupd.peer.v1.TransferRequest
+	(*TransferResponse)(nil),  // 23: lookupd.peer.v1.TransferResponse
+	(*AutopilotRequest)(nil),  // 24: lookupd.peer.v1.AutopilotRequest
+	(*AutopilotResponse)(nil), // 25: lookupd.peer.v1.AutopilotResponse
+	(*Hello)(nil),             // 26: lookupd.peer.v1.Hello
+	(*Welcome)(nil),           // 27: lookupd.peer.v1.Welcome
 }
 var file_peer_proto_depIdxs = []int32{
 	0,  // 0: lookupd.peer.v1.ForwardResponse.code:type_name -> lookupd.peer.v1.Code
 	0,  // 1: lookupd.peer.v1.ReadIndexResponse.code:type_name -> lookupd.peer.v1.Code
-	13, // 2: lookupd.peer.v1.StatusResponse.hash_marks:type_name -> lookupd.peer.v1.HashMark
-	12, // 3: lookupd.peer.v1.StatusResponse.orphans:type_name -> lookupd.peer.v1.OrphanGroup
-	11, // 4: lookupd.peer.v1.StatusResponse.contacts:type_name -> lookupd.peer.v1.Contact
-	0,  // 5: lookupd.peer.v1.JoinResponse.code:type_name -> lookupd.peer.v1.Code
-	0,  // 6: lookupd.peer.v1.AgreeResponse.code:type_name -> lookupd.peer.v1.Code
-	0,  // 7: lookupd.peer.v1.RemoveResponse.code:type_name -> lookupd.peer.v1.Code
-	20, // 8: lookupd.peer.v1.RemoveResponse.before:type_name -> lookupd.peer.v1.Voters
-	20, // 9: lookupd.peer.v1.RemoveResponse.after:type_name -> lookupd.peer.v1.Voters
-	0,  // 10: lookupd.peer.v1.TransferResponse.code:type_name -> lookupd.peer.v1.Code
-	0,  // 11: lookupd.peer.v1.AutopilotResponse.code:type_name -> lookupd.peer.v1.Code
-	1,  // 12: lookupd.peer.v1.Hello.kind:type_name -> lookupd.peer.v1.Kind
-	2,  // 13: lookupd.peer.v1.Welcome.refusal:type_name -> lookupd.peer.v1.Refusal
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	11, // 2: lookupd.peer.v1.StatusRequest.history:type_name -> lookupd.peer.v1.History
+	14, // 3: lookupd.peer.v1.StatusResponse.hash_marks:type_name -> lookupd.peer.v1.HashMark
+	13, // 4: lookupd.peer.v1.StatusResponse.orphans:type_name -> lookupd.peer.v1.OrphanGroup
+	12, // 5: lookupd.peer.v1.StatusResponse.contacts:type_name -> lookupd.peer.v1.Contact
+	11, // 6: lookupd.peer.v1.StatusResponse.history:type_name -> lookupd.peer.v1.History
+	0,  // 7: lookupd.peer.v1.JoinResponse.code:type_name -> lookupd.peer.v1.Code
+	0,  // 8: lookupd.peer.v1.AgreeResponse.code:type_name -> lookupd.peer.v1.Code
+	0,  // 9: lookupd.peer.v1.RemoveResponse.code:type_name -> lookupd.peer.v1.Code
+	21, // 10: lookupd.peer.v1.RemoveResponse.before:type_name -> lookupd.peer.v1.Voters
+	21, // 11: lookupd.peer.v1.RemoveResponse.after:type_name -> lookupd.peer.v1.Voters
+	0,  // 12: lookupd.peer.v1.TransferResponse.code:type_name -> lookupd.peer.v1.Code
+	0,  // 13: lookupd.peer.v1.AutopilotResponse.code:type_name -> lookupd.peer.v1.Code
+	1,  // 14: lookupd.peer.v1.Hello.kind:type_name -> lookupd.peer.v1.Kind
+	2,  // 15: lookupd.peer.v1.Welcome.refusal:type_name -> lookupd.peer.v1.Refusal
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2198,7 +2358,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -14,22 +14,20 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Progress is how far a peer's data go: its raft term and the last index of its log. It never
-// goes back. When a later leader replaces entries, its term is stored first.
-type Progress struct{ Term, Index uint64 }
-
-func (p Progress) before(q Progress) bool {
-	return p.Term < q.Term || p.Term == q.Term && p.Index < q.Index
-}
-
 // Config says who this peer is and whom it talks to. Node, ClusterID, Address,
 // Resolve, Logger and Handler must be set. The functions are called from many
 // goroutines and must not block.
 type Config struct {
-	Node  registry.NodeID
-	Epoch uint64
-	// Began is how far this peer's data went at this start.
-	Began Progress
+	Node registry.NodeID
+	// Epoch is this start of the peer, and PreviousEpoch the one before it according to its data.
+	Epoch, PreviousEpoch uint64
+	// Began, if set, returns how far this peer's data went at this start. It returns zero once that no longer matters,
+	// because the peer has caught up with a leader.
+	Began func() Progress
+	// AcceptsOldData, if set, reports whether peers that have gone back are admitted instead of getting ErrOldCopy.
+	AcceptsOldData func() bool
+	// Recovery, if set, returns what peers of other clusters learn with their refusal.
+	Recovery func() Recovery
 	// ClusterID returns "" while the peer is fresh. It changes once at most.
 	ClusterID func() string
 	// Stack opens all connections. The default is the kernel's.
@@ -65,13 +63,21 @@ type Config struct {
 	// SawEpoch, if set, is told of each epoch of a peer of this cluster that is
 	// above all before it. Calls may come out of order.
 	SawEpoch func(registry.NodeID, uint64)
+	// ActiveAt has the address that each peer advertised when it last showed progress to earlier runs. New copies it.
+	ActiveAt map[registry.NodeID]string
+	// SawActive, if set, is told of each change to ActiveAt.
+	SawActive func(node registry.NodeID, address string)
+
+	// Claim, if set, is called with each request of Raft before it is sent. Its result replaces the deprecated field
+	// for the sender's address, if the request has one. After an error, nothing is sent.
+	Claim func(to registry.NodeID, request any) ([]byte, error)
 
 	// What follows lets guard.go see the state that raft's requests would
 	// change; a check whose function is nil is not made.
 
 	// Admit is called with each valid request before Raft receives it. Unlike the other
 	// functions it may block until ctx is done. If it returns an error, the sender gets that.
-	Admit func(ctx context.Context, request any) error
+	Admit func(ctx context.Context, from registry.NodeID, request any) error
 	// Term returns raft's current term: terms far above it are refused.
 	Term func() uint64
 	// Leader returns the peer that raft takes for the leader, "" for none: only

@@ -47,13 +47,6 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// start is one start of a peer: the latest that was seen.
-type start struct {
-	epoch uint64
-	run   string // "" while only the epoch is known
-	seen  Progress
-}
-
 // conns holds every open connection of a Network, because raft's transport
 // closes neither those it pooled nor those it accepted.
 type conns struct {
@@ -71,32 +64,27 @@ func newConns(cfg Config, run string) *conns {
 		tooOld: map[registry.NodeID]oldProcess{},
 	}
 	for node, epoch := range cfg.Epochs {
-		cs.latest[node] = start{epoch: epoch}
+		cs.latest[node] = start{epoch: epoch, activeAt: cfg.ActiveAt[node]}
 	}
-	cs.latest[cfg.Node] = start{epoch: cfg.Epoch, run: run}
+	cs.latest[cfg.Node] = start{epoch: cfg.Epoch, run: run, protocol: thisProtocol}
 	return cs
 }
 
-// add takes c in as a connection of r. It refuses a release that is too old, an epoch below one that was
-// seen, a second process with the same one and what is above the limits. It also returns what
+// add takes c in as a connection of r. It refuses a release that is too old, a process that may not have its
+// ID (see start.check) and what is above the limits. It also returns what
 // an earlier start of the peer has left open, and whether this start is the latest.
-func (cs *conns) add(c net.Conn, r remote, inbound bool) (admitted *conn, left []*conn, higher bool, err error) {
+func (cs *conns) add(c net.Conn, r remote, inbound, wary bool) (admitted *conn, left []*conn, higher bool, err error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if err := cs.checkProtocolLocked(r); err != nil {
 		return nil, nil, false, err
 	}
 	seen := cs.latest[r.node]
-	switch {
-	case cs.closed:
+	if cs.closed {
 		return nil, nil, false, ErrClosed
-	case r.ours && r.run != seen.run && r.began != Progress{} && r.began.before(seen.seen):
-		return nil, nil, false, fmt.Errorf("%w: %s was seen at entry %d of term %d, and starts at entry %d of term %d",
-			ErrOldCopy, r.node, seen.seen.Index, seen.seen.Term, r.began.Index, r.began.Term)
-	case r.epoch < seen.epoch:
-		return nil, nil, false, fmt.Errorf("%w: %s says %d after %d", ErrOldEpoch, r.node, r.epoch, seen.epoch)
-	case r.epoch == seen.epoch && seen.run != "" && r.run != seen.run:
-		return nil, nil, false, fmt.Errorf("%w: %s, epoch %d", ErrDuplicateID, r.node, r.epoch)
+	}
+	if err := seen.check(r, wary); err != nil {
+		return nil, nil, false, err
 	}
 	if r.ours {
 		// What a foreigner says must not lock a peer of ours out.
@@ -106,7 +94,12 @@ func (cs *conns) add(c net.Conn, r remote, inbound bool) (admitted *conn, left [
 			}
 		}
 		higher = r.epoch > seen.epoch
-		cs.latest[r.node] = start{epoch: r.epoch, run: r.run, seen: seen.seen}
+		if higher || r.run != seen.run {
+			cs.latest[r.node] = start{
+				epoch: r.epoch, run: r.run, protocol: r.protocol, advertised: r.advertised,
+				seen: seen.seen, activeAt: seen.activeAt,
+			}
+		}
 	}
 	if inbound {
 		if err := cs.checkLimitsLocked(r); err != nil {
@@ -128,19 +121,6 @@ const (
 	// this side does not know to be dead.
 	maxConnectionsPerPeer = 8
 )
-
-// Saw notes how far a peer's data go for certain. Its next start must not be behind that. While
-// the present start is not known, because this peer has just joined, nothing is noted: the
-// next connection might be of the same start.
-func (n *Network) Saw(node registry.NodeID, now Progress) {
-	cs := n.conns
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	if s := cs.latest[node]; s.run != "" && s.seen.before(now) {
-		s.seen = now
-		cs.latest[node] = s
-	}
-}
 
 // checkLimitsLocked returns ErrBusy unless one more connection of r may come in. Those that its
 // start makes obsolete do not count, and those of fresh peers take no place of a

@@ -39,6 +39,11 @@ func (n *Network) dial(ctx context.Context, to registry.NodeID, kind peerpb.Kind
 	deadline := time.Now().Add(handshakeTimeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	queue := n.candidates(ctx, to, advertised)
+	// Gossip has the address of the latest start, even if that is a copy of a peer that still runs.
+	reachedAt := n.conns.start(to).reachedAt
+	if reachedAt != "" && !slices.ContainsFunc(queue, func(c candidate) bool { return c.address == reachedAt }) {
+		queue = append(queue, candidate{address: reachedAt})
+	}
 	attempts, pending := make(chan attempt), 0
 	defer func() {
 		cancel()
@@ -70,11 +75,16 @@ func (n *Network) dial(ctx context.Context, to registry.NodeID, kind peerpb.Kind
 			}
 			var admitted *conn
 			if admitted, a.err = n.handshake(ctx, a.conn, to, kind, timeout); a.err == nil {
+				n.conns.noteDial(to, a.address, admitted)
 				return admitted, nil
 			}
 		}
-		if isRefusal(a.err) {
+		isCopy := errors.Is(a.err, ErrDuplicateID) && !RefusedFor(a.err, ErrDuplicateID) && a.advertised
+		if isRefusal(a.err) && !isCopy {
 			return nil, &dialError{to, a.address, a.err}
+		}
+		if !errors.Is(ctx.Err(), context.Canceled) {
+			n.conns.noteDial(to, a.address, nil)
 		}
 		if a.advertised && (failure == nil || connected) {
 			failure = a.err

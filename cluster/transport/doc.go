@@ -6,7 +6,7 @@
 // (handshake.go) in which both sides say who they are. It keeps out foreign
 // clusters, removed peers, releases that are too old (protocol.go), a peer that is
 // not the one that was meant, the older start of a peer whose data directory was
-// copied or restored, and the second of two processes that run from copies of one.
+// copied or restored, and the second of two processes that run from copies of one (starts.go).
 //
 // The package does not know what a batch or a read index means, never sends a
 // call on or again, keeps no membership and finds nobody: it asks

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -35,9 +36,9 @@ var (
 	ErrWrongPeer = errors.New("another peer answers at that address")
 	// ErrOldEpoch: a later start of that peer was seen already.
 	ErrOldEpoch = errors.New("a later start of this peer was seen")
-	// ErrOldCopy: that peer was seen further than its data were at its start.
+	// ErrOldCopy: that peer was seen further than its data were at its start, or has run elsewhere since.
 	ErrOldCopy = errors.New("the data of this peer are an old copy")
-	// ErrDuplicateID: another process with the same node id and epoch was seen
+	// ErrDuplicateID: another process with the same node id was seen
 	// first, so that two are running from copies of one data directory.
 	ErrDuplicateID = errors.New("two processes run with one identity")
 	// ErrBusy: the peer has as many connections as it takes.
@@ -67,8 +68,24 @@ func (e *OldPeerError) Unwrap() error { return ErrProtocolVersion }
 
 // refusedBy is what another peer has against this one.
 type refusedBy struct {
-	node   registry.NodeID
-	reason error
+	node     registry.NodeID
+	reason   error
+	recovery Recovery
+}
+
+// Recovery is what a peer says about the recovery that has given it its cluster. Each duration is 0 if it is unknown.
+type Recovery struct {
+	Age time.Duration
+	// FirstRun is the peer's uptime, if this is its first start since the recovery.
+	FirstRun time.Duration
+}
+
+// RecoveryIn returns what a peer has said with its refusal. ok is true if the reason was ErrForeignCluster.
+func RecoveryIn(err error) (recovery Recovery, ok bool) {
+	if r, refused := errors.AsType[*refusedBy](err); refused && errors.Is(r, ErrForeignCluster) {
+		return r.recovery, true
+	}
+	return Recovery{}, false
 }
 
 func (r *refusedBy) Error() string { return fmt.Sprintf("refused by %q: %v", r.node, r.reason) }

@@ -58,7 +58,7 @@ func (t *transport) pass(c *conn, rpc raft.RPC) bool {
 	if err != nil {
 		t.network.cfg.Logger.Error("rejected a Raft message: this peer may fall behind until the error is fixed", "peer", c.node, "error", err)
 	} else if admit := t.network.cfg.Admit; admit != nil {
-		err = admit(c.ctx, rpc.Command)
+		err = admit(c.ctx, c.node, rpc.Command)
 	}
 	if err != nil {
 		if rpc.Reader != nil { // the rest of a snapshot would be taken for the next request

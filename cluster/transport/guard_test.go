@@ -342,7 +342,7 @@ func TestRefusedRequestDoesNotReachRaft(t *testing.T) {
 		known := newAddresses()
 		respond(t, known.open(t, nodeB, &handler{}, func(c *transport.Config) {
 			c.Term = func() uint64 { return 1 }
-			c.Admit = func(context.Context, any) error { return tt.admit }
+			c.Admit = func(context.Context, registry.NodeID, any) error { return tt.admit }
 		}))
 		request := &raft.InstallSnapshotRequest{
 			SnapshotVersion: 1, Configuration: raft.EncodeConfiguration(members(nodeA)),

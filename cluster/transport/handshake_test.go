@@ -233,8 +233,8 @@ func TestTwoProcessesOfOneIdentity(t *testing.T) {
 		time.Sleep(redialBackoff)
 	}
 	a.CloseConnections("b-00000002")
-	if _, err := forward(within(t, soon), a, "b-00000002", "x"); !errors.Is(err, transport.ErrDuplicateID) {
-		t.Fatalf("the second process was called: %v", err)
+	if _, err := forward(within(t, soon), a, "b-00000002", "x"); err != nil || first.Inbound() == 0 {
+		t.Fatalf("the first process was not called: %v", err)
 	}
 	if _, err := forward(within(t, soon), first, "a-00000001", "x"); err != nil {
 		t.Fatalf("the first process: %v", err)
@@ -246,6 +246,9 @@ func TestTwoProcessesOfOneIdentity(t *testing.T) {
 		t.Fatalf("logged %d times:\n%s", n, lines.String())
 	}
 	// A later start of it is another life.
+	if err := first.Close(); err != nil {
+		t.Fatal(err)
+	}
 	if w := greet(t, a, func(h *peerpb.Hello) { h.Epoch = 2 }); w.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
 		t.Fatalf("got %v", w)
 	}

@@ -81,6 +81,12 @@ type Network struct {
 func New(cfg Config) *Network {
 	cfg.RaftTimeout = cmp.Or(cfg.RaftTimeout, 5*time.Second)
 	cfg.Stack = cmp.Or(cfg.Stack, netstack.Kernel)
+	if cfg.Began == nil {
+		cfg.Began = func() Progress { return Progress{} }
+	}
+	if cfg.Claim == nil {
+		cfg.Claim = func(registry.NodeID, any) ([]byte, error) { return nil, nil }
+	}
 	if cfg.RaftLogger == nil {
 		cfg.RaftLogger = hclog.NewNullLogger()
 	}

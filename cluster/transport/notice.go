@@ -74,7 +74,7 @@ func (t *transport) scheduleNotice(id raft.ServerID, target raft.ServerAddress, 
 		defer cancel()
 		// Leadership is checked after the wait, because another leader's entry may have been applied at that index.
 		if n.cfg.WaitApplied(ctx, last.Index) == nil && n.mayLead(notice.Term, registry.NodeID(id)) && !n.Silenced() {
-			_ = t.NetworkTransport.AppendEntries(id, target, notice, &raft.AppendEntriesResponse{})
+			_ = t.sendEntries(id, target, notice, &raft.AppendEntriesResponse{})
 		}
 	})
 	t.notices.replace(id, pendingNotice{timer: timer, cancel: cancel, committed: stored.LeaderCommitIndex})

@@ -10,13 +10,16 @@ import (
 	"github.com/lookupd/lookupd/cluster/transport"
 )
 
+func beganAt(progress transport.Progress) func(*transport.Config) {
+	return func(c *transport.Config) { c.Began = func() transport.Progress { return progress } }
+}
+
 // TestJoinedPeerKnowsNoStart: a peer that has just joined knows how far another's data go, but
 // not since which start. It does not take the other's next connection for a start with old data.
 func TestJoinedPeerKnowsNoStart(t *testing.T) {
 	known := newAddresses()
 	var joined atomic.Bool
-	began := func(c *transport.Config) { c.Began = transport.Progress{Term: 3, Index: 1056} }
-	known.open(t, "a-00000001", &handler{}, began)
+	known.open(t, "a-00000001", &handler{}, beganAt(transport.Progress{Term: 3, Index: 1056}))
 	fresh := known.open(t, "b-00000002", &handler{}, func(c *transport.Config) {
 		c.ClusterID = func() string {
 			if joined.Load() {
@@ -49,7 +52,7 @@ func TestRefusedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	other.CloseConnections("a-00000001")
-	old := known.open(t, "a-00000001", &handler{}, atEpoch(2), func(c *transport.Config) { c.Began = transport.Progress{Term: 4, Index: 99} })
+	old := known.open(t, "a-00000001", &handler{}, atEpoch(2), beganAt(transport.Progress{Term: 4, Index: 99}))
 	_, byOther := call[peerpb.StatusResponse](within(t, soon), old, "b-00000002", &peerpb.StatusRequest{})
 	_, byOld := call[peerpb.StatusResponse](within(t, soon), other, "a-00000001", &peerpb.StatusRequest{})
 	if !transport.RefusedFor(byOther, transport.ErrOldCopy) {
@@ -97,7 +100,7 @@ func TestHandshakeCarriesProgressInBothDirections(t *testing.T) {
 	a := known.open(t, nodeA, &handler{})
 	greet(t, a, func(*peerpb.Hello) {})
 	a.Saw(nodeB, progress)
-	b := known.open(t, nodeB, &handler{}, atEpoch(2), func(c *transport.Config) { c.Began = progress })
+	b := known.open(t, nodeB, &handler{}, atEpoch(2), beganAt(progress))
 	if _, err := forward(within(t, soon), b, nodeA, "x"); err != nil {
 		t.Error(err)
 	}
@@ -118,8 +121,11 @@ func TestReplicationShowsWhatAPeerHasStored(t *testing.T) {
 			t.Fatal(err)
 		}
 		behind := restartAt(transport.Progress{Term: 4, Index: 99})
-		follower := greet(t, g.a, behind).GetRefusal()
 		leader := greet(t, g.b, func(h *peerpb.Hello) { behind(h); h.From, h.To = nodeA, nodeB }).GetRefusal()
+		if err := g.b.Disconnect(); err != nil {
+			t.Fatal(err)
+		}
+		follower := greet(t, g.a, behind).GetRefusal()
 		const refused = peerpb.Refusal_REFUSAL_OLD_COPY
 		if leader != refused || (follower == refused) != acknowledged {
 			t.Errorf("acknowledged %v: the leader gets %v, and the follower %v", acknowledged, leader, follower)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // The protocol number says which releases work together. Each release raises thisProtocol, and two peers speak the
@@ -19,6 +20,12 @@ var releases = [thisProtocol + 1]string{1: "0.6.0", 2: "0.7.0"}
 
 // MinRelease returns the oldest release whose peers this one works with.
 func MinRelease() string { return releases[minProtocol] }
+
+// RunsPreviousRelease reports whether the latest start of a peer is known to be older than this release.
+func (n *Network) RunsPreviousRelease(node registry.NodeID) bool {
+	s := n.conns.start(node)
+	return s.run != "" && s.protocol < thisProtocol
+}
 
 // checkProtocolLocked returns an OldPeerError if r is known to be older than MinRelease.
 func (cs *conns) checkProtocolLocked(r remote) error {

@@ -31,6 +31,12 @@ func (p releasedPeer) Call(_ *struct{ Timeout time.Duration }, out *[]byte) (err
 // listen serves as nodeB, and returns the address.
 func (p releasedPeer) listen(t *testing.T) string {
 	t.Helper()
+	return p.serve(t).Addr().String()
+}
+
+// serve is like listen, for a peer that the test stops.
+func (p releasedPeer) serve(t *testing.T) net.Listener {
+	t.Helper()
 	server := rpc.NewServer()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err = errors.Join(err, server.RegisterName("Peer", p)); err != nil {
@@ -55,7 +61,7 @@ func (p releasedPeer) listen(t *testing.T) string {
 		_ = l.Close()
 		wg.Wait()
 	})
-	return l.Addr().String()
+	return l
 }
 
 // dial opens a Raft connection to n.
@@ -108,7 +114,8 @@ func TestWhichPeerIsTooOld(t *testing.T) {
 
 func TestOldPeerIsRefusedUntilItRestarts(t *testing.T) {
 	book, old := newAddresses(), releasedPeer{1, cluster, "0.5.4", 1}
-	book.set(nodeB, old.listen(t))
+	listener := old.serve(t)
+	book.set(nodeB, listener.Addr().String())
 	n := book.open(t, "a-00000001", &handler{})
 	isOld := func(err error) bool { return errors.As(err, new(*transport.OldPeerError)) }
 
@@ -127,6 +134,9 @@ func TestOldPeerIsRefusedUntilItRestarts(t *testing.T) {
 		t.Errorf("a call returns %v", err)
 	}
 
+	if err := listener.Close(); err != nil {
+		t.Fatal(err)
+	}
 	book.set(nodeB, testutil.FreeAddress(t))
 	time.Sleep(redialBackoff)
 	if err := statusOfB(t, n); err == nil || isOld(err) {

@@ -34,6 +34,11 @@ type transport struct {
 // InstallSnapshot tells Config.SentAgain when a peer gets the same snapshot again: it has newer data, and
 // ignores this one. Raft would send it for ever.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	claim, err := t.network.cfg.Claim(registry.NodeID(id), args)
+	if err != nil {
+		return err
+	}
+	args.Leader = claim
 	if last, _ := t.sent.Swap(id, args.LastLogIndex); last == args.LastLogIndex && t.network.cfg.SentAgain != nil {
 		t.network.cfg.SentAgain()
 		select {
@@ -88,7 +93,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	for {
 		err := errSilent
 		if !t.network.silent.Load() {
-			err = t.NetworkTransport.AppendEntries(id, target, args, resp)
+			err = t.sendEntries(id, target, args, resp)
 		}
 		if err == nil && resp.Success {
 			t.network.Saw(registry.NodeID(id), progressOf(args))
@@ -107,6 +112,16 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 }
 
+// sendEntries makes one attempt.
+func (t *transport) sendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) (err error) {
+	if args.Leader, err = t.network.cfg.Claim(registry.NodeID(id), args); err != nil {
+		return err
+	}
+	return t.NetworkTransport.AppendEntries(id, target, args, resp)
+}
+
 var errSilent = fmt.Errorf("%w: this one is stuck and leaves the leadership to others", ErrUnreachable)
 
 // progressOf is what a leader has on disk that sends a request, and a follower that took it.
@@ -123,13 +138,22 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if t.network.silent.Load() {
 		return errSilent
 	}
-	return t.NetworkTransport.RequestVote(id, target, args, resp)
+	claim, err := t.network.cfg.Claim(registry.NodeID(id), args)
+	if err != nil {
+		return err
+	}
+	own := *args // Raft shares the request between the voters.
+	own.Candidate = claim
+	return t.NetworkTransport.RequestVote(id, target, &own, resp)
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if t.network.silent.Load() {
 		return errSilent
+	}
+	if _, err := t.network.cfg.Claim(registry.NodeID(id), args); err != nil {
+		return err
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
 }

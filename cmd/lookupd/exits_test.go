@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -57,10 +56,6 @@ func TestAdviceKeepsEitherHistory(t *testing.T) {
 		if got.code != code || !strings.Contains(got.next, "lookupctl reset") ||
 			!strings.Contains(got.next, "keep this peer's data instead") {
 			t.Errorf("%v: exit code %d, want %d, with the advice %q", err, got.code, code, got.next)
-		}
-		// Hashes differ only after the peer has accepted the leader's entries.
-		if strings.Contains(got.next, "may already have overwritten") != errors.Is(err, cluster.ErrDiverged) {
-			t.Errorf("%v: the advice is %q", err, got.next)
 		}
 	}
 }

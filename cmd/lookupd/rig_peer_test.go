@@ -39,6 +39,8 @@ type testPeer struct {
 	dataPath string
 	flags    []string // flags apply from the next start.
 	log      syncBuffer
+	// trailingLogs, if set, is how many entries the log keeps behind a snapshot from the next start.
+	trailingLogs uint64
 
 	*testProcess // This is nil while the peer is down.
 	// killed waits for the goroutines of a killed process, and for its disk to be as the kill has left it.
@@ -91,6 +93,7 @@ func (p *testPeer) tryStart() error {
 	if err != nil {
 		return err
 	}
+	cfg.Node.Snapshots.TrailingLogs = p.trailingLogs
 	run := &testProcess{stack: &processStack{Host: p.Host}, fatal: make(chan error, 1)}
 	env := environment{
 		stack: run.stack,

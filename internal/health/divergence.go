@@ -34,7 +34,10 @@ func checkForeignClusters(f Facts, report reportFunc) {
 	}
 }
 
-func checkStateHashes(f Facts, report reportFunc) {
+func checkState(f Facts, report reportFunc) {
+	for _, finding := range historyFindings(&f.Status) {
+		report(finding)
+	}
 	if at := f.Status.StatesDifferAt; at > 0 {
 		report(api.Finding{
 			Level: api.LevelCrit, What: fmt.Sprintf("peers have different states at entry %d", at),

@@ -73,6 +73,8 @@ func describeNoQuorum(s *api.Status) api.Finding {
 	switch serving := peerNames(s.Peers, func(p api.PeerStatus) bool { return isServing(p) && p.ID != local.ID }); {
 	case tlsAdvice(s) != "":
 		f.Next = tlsAdvice(s)
+	case historyAdvice(s) != "":
+		f.Next = historyAdvice(s)
 	case isOutsideCluster(s):
 		f.Impact = "it serves no clients, and knows nothing about the cluster"
 		f.Next = "see its log. If the cluster exists already, query one of its members"

@@ -84,6 +84,9 @@ func redactPeer(p api.PeerStatus) api.PeerStatus {
 		Foreign: redactEach(p.Foreign, func(f api.ForeignPeer) api.ForeignPeer {
 			return api.ForeignPeer{ID: f.ID, ClusterID: f.ClusterID, Address: f.Address, InJoin: f.InJoin}
 		}),
+		HistoryProblems: redactEach(p.HistoryProblems, func(h api.HistoryProblem) api.HistoryProblem {
+			return api.HistoryProblem{Kind: h.Kind, With: h.With}
+		}),
 		Limits: redactEach(p.Limits, func(l api.LimitUse) api.LimitUse {
 			return api.LimitUse{Of: l.Of, Used: l.Used, Most: l.Most}
 		}),

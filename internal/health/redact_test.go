@@ -104,9 +104,12 @@ func TestPublicFieldsOfTheStatus(t *testing.T) {
 			bootstrap_expect clock_offset_ms sessions pending pending_ms orphans orphans_end_ms refused unlisted_topics
 			refusing disk_low disk_full free_disk disk_problem slow_writes uptime_ms stuck_ms error restart_problem
 			data_problem stopping tls_error too_old`,
-		"peers.awaited":    "refused running unconfirmed",
-		"peers.contacts":   "id age_ms no_gossip_ms",
-		"peers.foreign":    "id cluster_id address in_join",
+		"peers.awaited":  "refused running unconfirmed",
+		"peers.contacts": "id age_ms no_gossip_ms",
+		"peers.foreign":  "id cluster_id address in_join",
+
+		"peers.history_problems": "kind with",
+
 		"peers.limits":     "of used most",
 		"peers.log_writes": "count mean_ms",
 		"peers.security": `exposed peer_tls gossip_key certificate_ends http_certificate_ends certificate_lifetime_ms

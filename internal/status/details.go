@@ -22,7 +22,7 @@ func (r *Reporter) Details() []byte {
 	p.Address, p.NonVoter, p.Version = local.Address, local.NonVoter, local.Version
 	p.BootstrapExpect, p.UptimeMS = local.BootstrapExpect, time.Since(r.started).Milliseconds()
 	p.Contacts, p.Foreign = local.Contacts, append(p.Foreign, local.Foreign...)
-	p.GossipAddress = local.GossipAddress
+	p.GossipAddress, p.HistoryProblems = local.GossipAddress, local.HistoryProblems
 	p.SlowWrites, p.LogWrites = r.cfg.Observer.summarizeWrites()
 	p.Refusing, p.Serving = new(r.cfg.Observer.clients.Refusing()), new(local.Unavailable == nil)
 	if local.Unavailable != nil {

@@ -6,6 +6,7 @@
 //	peers.json           PeerAddress of each peer that was seen
 //	raft/raft.db         the log
 //	raft/raft.db.end     the index that the log has reached
+//	raft/raft.db.commit  the last entry that is known to be committed
 //	raft/snapshots/      Snapshots
 //	raft/unusable/       damaged snapshots, moved there by Verify
 //	state/               rebuilt at each start; package localpeer keeps the HTTP address there

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"time"
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -29,7 +30,7 @@ var nodeID = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,64}-[0-9a-f]{8}$`)
 type Identity struct {
 	ClusterID string          `json:"cluster_id"` // "" until the peer belongs to a cluster
 	NodeID    registry.NodeID `json:"node_id"`
-	// Epoch counts the starts; 0 means that raft has never run here.
+	// Epoch rises with each start; 0 means that raft has never run here. See NextEpoch.
 	Epoch uint64 `json:"epoch"`
 	// LastTerm and LastIndex are the log's last entry as it was at the latest
 	// start. A log that is behind them is an old copy.
@@ -41,6 +42,19 @@ type Identity struct {
 	// Agreed is the peer whose cluster this one waits for while it has none. It is stored
 	// before that peer hears of it: after a restart, too, this one may take part in no other.
 	Agreed registry.NodeID `json:"agreed,omitempty"`
+
+	// Releases up to 0.6.0 drop these fields at their start.
+
+	// KeepsLineage is true if the latest start was of a release that compares lineages.
+	KeepsLineage bool `json:"keeps_lineage,omitempty"`
+	// Recovery is zero unless a recovery has given the peer its cluster.
+	Recovery Recovery `json:"recovery,omitzero"`
+}
+
+// Recovery says when a peer was recovered.
+type Recovery struct {
+	At    int64  `json:"at"`    // At is in Unix milliseconds.
+	Epoch uint64 `json:"epoch"` // Epoch is the last start before the recovery.
 }
 
 // ValidNodeID reports whether NewIdentity can have made id.
@@ -99,9 +113,13 @@ func (d *Dir) SaveIdentity(id Identity) error {
 	return nil
 }
 
-// NextEpoch begins a start of the peer: it increments the epoch and stores it with the
+// NextEpoch begins a start of the peer: it raises the epoch and stores it with the
 // log's last entry, in the log first. If an older copy replaces the log or the identity
 // later, the next start finds it. Verify must have succeeded before.
+//
+// The epoch is the time in Unix milliseconds, so that a peer that returns from a disk snapshot does not use one again.
+// Until one start of this release has got this far, it only adds 1. 0.6.0 refuses a log that is further ahead of the
+// identity, so a crash between the two writes would keep a failed upgrade from being rolled back.
 func (d *Dir) NextEpoch(id Identity, log *raftlog.Log) (Identity, error) {
 	term, index, err := log.LastTermIndex()
 	if err != nil {
@@ -110,8 +128,13 @@ func (d *Dir) NextEpoch(id Identity, log *raftlog.Log) (Identity, error) {
 	if term > id.LastTerm || term == id.LastTerm && index > id.LastIndex {
 		id.LastTerm, id.LastIndex = term, index
 	}
+	previous := id.Epoch
 	id.Epoch++
-	if err := log.SetOwner(id.NodeID, id.Epoch); err != nil {
+	if now := time.Now().UnixMilli(); id.KeepsLineage && now > 0 {
+		id.Epoch = max(id.Epoch, uint64(now))
+	}
+	id.KeepsLineage = true
+	if err := log.SetOwner(id.NodeID, previous, id.Epoch); err != nil {
 		return Identity{}, err
 	}
 	return id, d.SaveIdentity(id)
@@ -183,6 +206,8 @@ type PeerAddress struct {
 	// Epoch is the latest start that was seen. The handshake refuses a peer with a
 	// lower one: it runs on an old copy of its data directory.
 	Epoch uint64 `json:"epoch,omitempty"`
+	// ActiveAt is the address that the peer advertised when it last took part in Raft, or "" if that is unknown.
+	ActiveAt string `json:"active_at,omitempty"`
 }
 
 // LoadAddresses returns the addresses, never nil. If the file is damaged it returns

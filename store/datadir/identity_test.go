@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -93,8 +94,9 @@ func TestNextEpoch(t *testing.T) {
 	}
 	fill(t, l, 2, 1, 10)
 	must(t, l.Close())
+	before := uint64(time.Now().UnixMilli())
 	again, l := mustStart(t, d)
-	if again.NodeID != id.NodeID || again.Epoch != 2 || again.LastTerm != 2 || again.LastIndex != 10 {
+	if again.NodeID != id.NodeID || again.Epoch < before || again.LastTerm != 2 || again.LastIndex != 10 {
 		t.Fatalf("second start: %+v", again)
 	}
 	if saved, _, err := d.LoadIdentity(); err != nil || !reflect.DeepEqual(saved, again) {
@@ -105,7 +107,7 @@ func TestNextEpoch(t *testing.T) {
 	must(t, l.DeleteRange(5, 10))
 	must(t, l.Close())
 	third, _ := mustStart(t, d)
-	if third.Epoch != 3 || third.LastTerm != 2 || third.LastIndex != 10 {
+	if third.Epoch <= again.Epoch || third.LastTerm != 2 || third.LastIndex != 10 {
 		t.Fatalf("third start: %+v", third)
 	}
 }

@@ -51,7 +51,7 @@ func TestReset(t *testing.T) {
 	}
 	must(t, errors.Join(log.Close(), dir.Close()))
 	must(t, datadir.PutBack(kept))
-	if again, _ := mustStart(t, openDir(t, path)); again.NodeID != before.NodeID || again.Epoch != before.Epoch+1 {
+	if again, _ := mustStart(t, openDir(t, path)); again.NodeID != before.NodeID || again.Epoch <= before.Epoch {
 		t.Errorf("put back, it starts as %+v, was %+v", again, before)
 	}
 	if others := datadir.SetAside(path); len(others) != 1 || !datadir.IsSetAside(others[0]) {

@@ -229,7 +229,7 @@ func TestVerifyNamesTheFile(t *testing.T) {
 	}{
 		{"log of another peer", "raft.db", func(id *datadir.Identity) { id.NodeID = "b-00000002" }},
 		{"older log", "raft.db", func(id *datadir.Identity) { id.Epoch += 2 }},
-		{"older identity", "node.json", func(id *datadir.Identity) { id.Epoch -= 2 }},
+		{"older identity", "node.json", func(id *datadir.Identity) { id.Epoch = 1 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d, _ := snapshotDir(t, 1)

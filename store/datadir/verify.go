@@ -158,7 +158,7 @@ func checkLogOf(id Identity, log raftlog.Contents, snapshot raftlog.Position) er
 		return fmt.Errorf("%w: it belongs to %s, but node.json names %s", ErrLogForeign, s.NodeID, id.NodeID)
 	case s.Epoch < id.Epoch:
 		return fmt.Errorf("%w: it is from start %d of this peer, but node.json is from start %d", ErrLogOlder, s.Epoch, id.Epoch)
-	case s.Epoch > id.Epoch+1: // one ahead: a crash came before the identity was saved
+	case s.Epoch > id.Epoch+1 && s.PreviousEpoch != id.Epoch: // one ahead: a crash came before the identity was saved
 		return fmt.Errorf("%w: it is from start %d of this peer, but the raft log is from start %d", ErrIdentityOlder, id.Epoch, s.Epoch)
 	}
 	term := log.Stable.Term

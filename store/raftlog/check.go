@@ -21,6 +21,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/lineage"
 )
 
 const (
@@ -49,6 +50,9 @@ type Contents struct {
 	Stable      Stable
 	// Marked is an index that the log reached during the peer's latest run, or 0 if none is known.
 	Marked uint64
+	// Compacted is the lineage that was saved with a snapshot, and Logged that of the entries from First to Last.
+	Compacted, Logged lineage.Lineage
+	Commit            CommitMark
 }
 
 // Empty reports whether raft has never written to the log.
@@ -141,7 +145,10 @@ func readContents(path string) (c Contents, err error) {
 	if c.Stable, err = readStable(log); err != nil {
 		return c, err
 	}
-	c.Marked = readEndMark(path, c.Stable)
+	c.Marked, c.Commit = readEndMark(path, c.Stable), readCommitMark(path, c.Stable)
+	if c.Compacted, err = readLineage(log, c.Stable); err != nil {
+		return c, err
+	}
 	last, err := log.LastIndex()
 	if err != nil {
 		return c, err
@@ -165,8 +172,14 @@ func readContents(path string) (c Contents, err error) {
 		} else if entry.Term > c.First.Term {
 			break
 		}
+		if index == last || entry.Term != c.First.Term {
+			c.Logged.Terms = append(c.Logged.Terms, lineage.Term{})
+		}
+		c.Logged.Terms[len(c.Logged.Terms)-1] = TermOf(&entry)
 		c.First = Position{Term: entry.Term, Index: index}
 	}
+	slices.Reverse(c.Logged.Terms)
+	c.Logged.Last = c.Last.Index
 	if c.Stable.NodeID == "" && !c.Empty() { // it was there first
 		return c, errors.New("it does not say whose it is")
 	}

@@ -52,10 +52,10 @@ func TestCheckFindsDamageThatBoltAccepts(t *testing.T) {
 			flip(t, path, "b-00000002")
 		},
 		"entries without an owner": func(l *raftlog.Log, _ string) {
-			must(t, errors.Join(l.StoreLog(command(1, 1, "x")), l.SetOwner("", 0)))
+			must(t, errors.Join(l.StoreLog(command(1, 1, "x")), l.SetOwner("", 0, 0)))
 		},
 		"term without an owner": func(l *raftlog.Log, _ string) {
-			must(t, errors.Join(l.SetUint64([]byte("CurrentTerm"), 1), l.SetOwner("", 0)))
+			must(t, errors.Join(l.SetUint64([]byte("CurrentTerm"), 1), l.SetOwner("", 0, 0)))
 		},
 		"invalid configuration": func(l *raftlog.Log, _ string) {
 			must(t, l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("garbage")}))

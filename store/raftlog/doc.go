@@ -10,6 +10,7 @@
 //   - The whole file is checked before it is opened, in a child process: bbolt panics on
 //     some damaged files where nobody can recover (etcd-io/bbolt #446).
 //   - The index of the last entry is also kept outside the file, because a damaged page can hide the newest entries.
+//   - The log knows its lineage, and the last entry that was committed. Both outlast a restart.
 //   - A failed write, a hung disk, or damage found while running ends the process.
 //
 // The package does not know the rest of the data directory. Whether the log belongs to

@@ -21,6 +21,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/lineage"
 )
 
 const (
@@ -75,7 +76,10 @@ type Log struct {
 	file    *os.File // bbolt owns it.
 	found   Contents
 	endMark endMarkWriter
-	saved   uint64 // index of the snapshot that the log continues
+
+	commitMark commitMarkWriter
+	lineageMu  sync.Mutex // It is never held during I/O.
+	lineage    lineage.Lineage
 
 	mu       sync.Mutex // held while the stable store is written; OnFatal may be called with it
 	stable   Stable     // as on disk
@@ -136,6 +140,7 @@ func (l *Log) Close() error {
 		return nil
 	}
 	defer l.endMark.close()
+	defer l.commitMark.close()
 	return l.guard.run("close log", l.backend.Close)
 }
 
@@ -207,10 +212,16 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		}
 		return err
 	})
-	if err == nil {
-		l.stored(time.Since(began))
+	if err != nil {
+		return err
 	}
-	return err
+	l.updateLineage(func(own *lineage.Lineage) {
+		for _, entry := range entries {
+			*own = own.Add(TermOf(entry), entry.Index)
+		}
+	})
+	l.stored(time.Since(began))
+	return nil
 }
 
 // IsMonotonic implements raft.MonotonicLogStore: when raft installs a snapshot, it removes
@@ -222,7 +233,7 @@ func (l *Log) IsMonotonic() bool { return true }
 // starts: a crash came before raft removed them, or an earlier version left them. They end
 // before the snapshot, have another entry where it ends, or do not lead up to the others.
 func (l *Log) RemoveReplaced(snapshot Position) error {
-	l.saved = snapshot.Index
+	defer l.updateLineage(func(own *lineage.Lineage) { *own = l.found.Lineage(snapshot) })
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {
 		return err
@@ -244,18 +255,12 @@ func (l *Log) RemoveReplaced(snapshot Position) error {
 	return l.DeleteRange(first, last)
 }
 
-// Reached returns raft's term, and the last index of the log and its snapshot.
-func (l *Log) Reached() (term, index uint64, err error) {
-	index, err = l.LastIndex()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.stable.Term, max(index, l.saved), err
-}
-
 func (l *Log) DeleteRange(first, last uint64) error {
 	return l.guard.run("delete log entries", func() error {
 		end, err := l.backend.LastIndex()
 		if err == nil && last >= end {
+			// Committed entries are deleted only if a snapshot has them.
+			l.updateLineage(func(own *lineage.Lineage) { *own = own.Until(max(max(first, 1)-1, own.Committed)) })
 			err = l.endMark.clear(l.path)
 		}
 		if err != nil {
@@ -278,7 +283,7 @@ func Checksum(data []byte) string { return fmt.Sprintf("%08x", crc32.Checksum(da
 //	+--------+------------------------------+
 //
 // The CRC is over the index, the term (8 bytes each, big endian), the type (1
-// byte) and the data. AppendedAt is left out: nothing rests on it.
+// byte) and the data. AppendedAt is left out, because every release verifies this CRC.
 const checksumFormat = 1
 
 func entryChecksum(entry *raft.Log) []byte {

@@ -32,7 +32,7 @@ func openWith(t *testing.T, dir string, cfg raftlog.Config) *raftlog.Log {
 	l, err := raftlog.Open(path, found, cfg)
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
-	must(t, l.SetOwner("a-00000001", 1))
+	must(t, l.SetOwner("a-00000001", 0, 1))
 	return l
 }
 
@@ -293,14 +293,13 @@ func TestLogTellsHowLongItTook(t *testing.T) {
 }
 
 // Other peers refuse a peer that reports less than they have seen it store.
-func TestReachedCoversTheLogAndItsSnapshot(t *testing.T) {
+func TestLineageCoversTheLogAndItsSnapshot(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, t.TempDir())
-	must(t, l.SetUint64([]byte("CurrentTerm"), 3))
 	must(t, l.RemoveReplaced(raftlog.Position{Term: 2, Index: 50}))
 	for _, want := range []uint64{50, 51} {
-		if term, index, err := l.Reached(); err != nil || term != 3 || index != want {
-			t.Errorf("Reached() = %d, %d, %v, want 3, %d", term, index, err, want)
+		if got := l.Lineage(); got.Last != want || got.Committed != 50 {
+			t.Errorf("Lineage() = %+v, want the last index %d", got, want)
 		}
 		must(t, l.StoreLog(command(want+1, 2, "x")))
 	}

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,6 +37,14 @@ type Stable struct {
 	NodeID                registry.NodeID
 	Epoch, Term, VoteTerm uint64
 	VoteFor               string
+
+	// Releases up to 0.6.0 drop these fields at their start.
+
+	// PreviousEpoch was in the peer's identity when Epoch began.
+	PreviousEpoch uint64 `json:",omitempty"`
+	// FirstEpoch is the start since which the lineage and the commit mark have been maintained without a break, or 0.
+	// Both name it, so they do not apply once an older release has run, which may have replaced any entry.
+	FirstEpoch uint64 `json:",omitempty"`
 }
 
 // Set implements raft.StableStore. Raft stores a vote's term first and its
@@ -64,19 +73,23 @@ func (l *Log) SetUint64(key []byte, value uint64) error {
 	})
 }
 
-// SetOwner stores which peer writes the log from now on, and which start of it.
-func (l *Log) SetOwner(id registry.NodeID, epoch uint64) error {
+// SetOwner stores which peer writes the log from now on, which start of it, and which start came before.
+func (l *Log) SetOwner(id registry.NodeID, previous, epoch uint64) error {
+	var owner Stable
 	err := l.change(func(p *Stable) error {
-		p.NodeID, p.Epoch = id, epoch
+		p.NodeID, p.PreviousEpoch, p.Epoch = id, previous, epoch
+		p.FirstEpoch = cmp.Or(p.FirstEpoch, epoch)
+		owner = *p
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+	l.commitMark.open(l.path, owner, l.found.Commit)
 	return l.guard.run("mark the end of the log", func() error {
 		end, err := l.backend.LastIndex()
 		if err == nil {
-			l.endMark.raise(l.path, Stable{NodeID: id, Epoch: epoch}, end)
+			l.endMark.raise(l.path, owner, end)
 		}
 		return err
 	})

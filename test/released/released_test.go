@@ -360,7 +360,8 @@ func TestIdentity(t *testing.T) {
 		if stable.NodeID != id.NodeID || stable.Epoch != id.Epoch || stable.Term == 0 || stable.VoteTerm == 0 || stable.VoteFor == "" {
 			t.Errorf("vote %+v of %s", stable, before)
 		}
-		err = errors.Join(log.SetOwner(id.NodeID, id.Epoch+1), log.SetOwner(id.NodeID, id.Epoch), log.Close())
+		term := []byte("CurrentTerm")
+		err = errors.Join(log.SetUint64(term, stable.Term+1), log.SetUint64(term, stable.Term), log.Close())
 		if err != nil {
 			t.Fatal(err)
 		}

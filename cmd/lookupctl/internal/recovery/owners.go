@@ -10,7 +10,7 @@ import (
 
 // ownPath matches the relative paths in a data directory that lookupd and lookupctl create.
 var ownPath = regexp.MustCompile(`^(LOCK|(node|peers)\.json(\.tmp)?|(state|before-(reset|recovery)-[^/]*)(/.*)?|` +
-	`raft(/raft\.db(\.end)?|/(snapshots|unusable)(/.*)?)?)$`)
+	`raft(/raft\.db(\.end|\.commit)?|/(snapshots|unusable)(/.*)?)?)$`)
 
 // handOver gives the peer access to the files that a recovery by another user has written in dir. These are the ones
 // of lookupd's files that only the current user can use, which includes what an interrupted recovery has left.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -72,7 +73,8 @@ func TestPeerExitsOnlyWithProofOfItsRemoval(t *testing.T) {
 			"b": transport.ErrRemoved, "c": transport.ErrRemoved, "d": transport.ErrRemoved, "e": transport.ErrOldCopy,
 		}},
 	} {
-		if err := new(removalWatch).judge(all, voters, test.statuses, test.errs); !errors.Is(err, test.want) {
+		s := survey{statuses: test.statuses, errs: test.errs}
+		if err := cmp.Or(s.checkCopy(nil), s.checkRemoved(all, voters)); !errors.Is(err, test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 	}

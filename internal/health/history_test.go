@@ -1,0 +1,56 @@
+package health_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+func TestHistoryProblemsAreNamedOnce(t *testing.T) {
+	type problems [3][]api.HistoryProblem
+	one := func(kind api.HistoryKind, with string) []api.HistoryProblem {
+		return []api.HistoryProblem{{Kind: kind, With: with}}
+	}
+	forkWithA, forkWithB, oldC := one(api.HistoryFork, "a"), one(api.HistoryFork, "b"), one(api.HistoryOldCopy, "c")
+	for name, test := range map[string]struct {
+		problems problems
+		what     string
+		level    api.Level
+		state    api.State
+	}{
+		"a fork, from the side that serves": {
+			problems{slices.Concat(forkWithB, one(api.HistoryFork, "c")), forkWithA, forkWithA},
+			"a has another history than b, c", api.LevelCrit, api.StateDegraded,
+		},
+		"an old copy": {
+			problems{oldC, oldC},
+			"c runs on an old copy of its data, and is refused by a, b",
+			api.LevelCrit, api.StateDegraded,
+		},
+		"a copy that the voters refuse does not hold up a restart": {
+			problems{1: one(api.HistoryCopy, "10.0.0.9:4163")},
+			"a copy of b runs at 10.0.0.9:4163",
+			api.LevelWarn, api.StateHealthy,
+		},
+		"a kind of a later release": {
+			problems{1: one("new", "c")}, `b: problem "new" with c`, api.LevelWarn, api.StateHealthy,
+		},
+	} {
+		s := testutil.HealthyStatus()
+		for i := range s.Peers {
+			s.Peers[i].HistoryProblems = test.problems[i]
+			s.Peers[i].Serving = new(!slices.Contains(test.problems[i], forkWithB[0]))
+		}
+		health.Summarize(s, health.LocalPeer{Ready: true})
+		found := slices.DeleteFunc(checkStatus(s).Findings, func(f api.Finding) bool { return f.Rule != "state" })
+		if len(found) != 1 || found[0].Level != test.level || !strings.HasPrefix(found[0].What, test.what) {
+			t.Errorf("%s: the findings are %+v", name, found)
+		} else if s.State != test.state || !strings.Contains(s.Sentence, found[0].Next) {
+			t.Errorf("%s: the status is %q", name, s.Sentence)
+		}
+	}
+}
