@@ -28,7 +28,7 @@ func raftInfo(_ context.Context, e *env, args []string) error {
 	t := output.NewTable("WHAT", "VALUE")
 	t.Add("peer", r.ID)
 	t.Add("cluster", r.ClusterID)
-	t.Add("starts", r.Epoch)
+	t.Add("epoch", r.Epoch)
 	t.Add("term", r.Term)
 	t.Add("log begins at", r.FirstLog)
 	t.Add("last index", r.LastIndex)

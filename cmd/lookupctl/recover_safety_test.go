@@ -65,6 +65,9 @@ func TestPlanChoosesNoneOfTwoHistories(t *testing.T) {
 		strings.Contains(out, "most advanced") || strings.Contains(out, "no recovery is needed") {
 		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
+	if !strings.Contains(out+stderr, kept+" and "+reverted+" are copies of the peer a") {
+		t.Errorf("the plan does not name the clone:\n%s%s", out, stderr)
+	}
 }
 
 // The directory that cannot be examined may be the one with the latest changes.
