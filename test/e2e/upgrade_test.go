@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/lookupd/lookupd/fsm"
@@ -126,6 +127,54 @@ func upgradeAndBack(t *testing.T, old, present string) {
 	for _, p := range c.Peers {
 		stopPeer(t, p)
 	}
+}
+
+// TestUpgradeWithKilledFirstStarts upgrades a cluster, rolls it back and upgrades it again, while nsqds register and
+// consumers look up. Each first start is killed between its writes to the log and to the identity. After that, the peer
+// must start on the release that it has come from, and then on the other one.
+func TestUpgradeWithKilledFirstStarts(t *testing.T) {
+	t.Parallel()
+	from, to, w := releaseOf(t, lab.LatestRelease, "lookupd"), binaries.lookupd, newWorld(t)
+	c := w.clusterForRegistering(t, from)
+	must(t, lab.WaitFormat(t.Context(), fsm.OldestFormat, c.Peers...))
+	nsqds := startRegistering(t, c.Peers)
+	var created []string
+	for round := range 3 {
+		for _, p := range c.Peers {
+			stopPeer(t, p)
+			w.install(to)
+			killBeforeItsIdentityIsSaved(t, p)
+			w.install(from)
+			w.start(p)
+			stopPeer(t, p)
+			w.install(to)
+			w.start(p)
+			must(t, p.Kill())
+			w.start(p)
+			nsqds.work(t)
+		}
+		created = append(created, createThroughEach(t, c.Peers, fmt.Sprint("round", round))...)
+		from, to = to, from
+	}
+	nsqds.stop()
+	wantCreated(t, c.Peers, created)
+	sameState(t, c)
+}
+
+// killBeforeItsIdentityIsSaved starts a peer, and kills it once its log has the new epoch. The identity is written
+// through a pipe without a reader, so the peer cannot get any further.
+func killBeforeItsIdentityIsSaved(t *testing.T, p *supervisor.Peer) {
+	t.Helper()
+	pipe, mark := filepath.Join(p.DataPath(), "node.json.tmp"), filepath.Join(p.DataPath(), "raft", "raft.db.end")
+	before, err := os.ReadFile(mark) // The end mark names the epoch of the log.
+	must(t, errors.Join(err, syscall.Mkfifo(pipe, 0o600), p.Start()))
+	testutil.Eventually(t, func() error {
+		if now, err := os.ReadFile(mark); err != nil || slices.Equal(now, before) {
+			return errors.Join(errors.New("the log has no new epoch yet"), err)
+		}
+		return nil
+	})
+	must(t, errors.Join(p.Kill(), os.Remove(pipe)))
 }
 
 // TestMistakenRollingUpgrade restarts single peers of 0.5.4 on today's build, while nsqds register and consumers look
