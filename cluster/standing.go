@@ -53,15 +53,21 @@ func (w *standingWatch) run(ctx context.Context) {
 	})
 }
 
-// check queries every peer that may be a member, and returns the reason why this peer must stop, or nil.
-func (w *standingWatch) check(ctx context.Context) error {
-	voters, ids := w.raft.voters(), w.raft.members()
+// possibleMembers returns the other members, and the peers of this cluster that its configuration does not have.
+func (w *standingWatch) possibleMembers() []registry.NodeID {
+	ids := w.raft.members()
 	for _, m := range w.gossip.Alive() {
 		if m.ClusterID == w.self.ClusterID() && !slices.Contains(ids, m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}
-	ids, otherVoters := without(ids, w.self.id), without(voters, w.self.id)
+	return without(ids, w.self.id)
+}
+
+// check queries every peer that may be a member, and returns the reason why this peer must stop, or nil.
+func (w *standingWatch) check(ctx context.Context) error {
+	voters := w.raft.voters()
+	ids, otherVoters := w.possibleMembers(), without(voters, w.self.id)
 	checkFinal := func(s survey) error {
 		if w.reader.availability.Ready() == nil {
 			return s.checkRemoved(ids, otherVoters)
@@ -119,7 +125,7 @@ func (w *standingWatch) problems() (all []api.HistoryProblem) {
 	if obstacle := w.obstacle.Load(); obstacle != nil && !w.leader.HasLeader() {
 		all = append(all, *obstacle)
 	}
-	for _, id := range w.raft.members() {
+	for _, id := range w.possibleMembers() {
 		if w.guard.checkFork(id) != nil {
 			all = append(all, api.HistoryProblem{Kind: api.HistoryFork, With: id.Name()})
 		} else if kind := w.peers.contacts.refusal(id); kind != "" {

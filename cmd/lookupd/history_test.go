@@ -316,6 +316,21 @@ func TestRevertedVotersWaitOnlyForAVoterThatTheyKnow(t *testing.T) {
 	}
 }
 
+// The reverted peer is the only voter that it knows of, so it needs nobody to go on.
+func TestPeerThatGoesBackToBeingAloneIsNamedOnBothSides(t *testing.T) {
+	runCluster(t, 1, func(_ *testing.T, c *testCluster) {
+		a, b, revert := c.peers[0], c.newPeer("b", "-join=a"), snapshotDisks(c.peers[0])
+		startAll(b, c.newPeer("c", "-join=a"))
+		a.awaitVoters(3)
+		a.kill()
+		revert()
+		a.start()
+		a.awaitProblem(api.LevelCrit, "has another history than a", "docs/recovery.md")
+		b.awaitProblem(api.LevelCrit, "another history", "docs/recovery.md")
+		b.createTopics("served", 1)
+	})
+}
+
 // The leader's log no longer reaches back to the follower's, so the lineage has to come with the snapshot.
 func TestRaftSnapshotReplacesOnlyItsOwnHistory(t *testing.T) {
 	for name, test := range map[string]struct{ isFork, isUpgrade bool }{
