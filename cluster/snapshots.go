@@ -73,7 +73,7 @@ func (s *snapshotter) run(ctx context.Context, r *replica, state *fsm.FSM) {
 }
 
 // saveDuringOutages takes a snapshot when this peer has lost its quorum. If it restarts before the
-// quorum returns, it cannot tell which log entries are committed, so its fallback responses rest on
+// quorum returns, Raft applies none of its log entries, so its fallback responses rest on
 // the snapshot alone. A channel that they lack would miss the messages of new nsqds.
 func (s *snapshotter) saveDuringOutages(ctx context.Context, r *replica, state *fsm.FSM, a *availability) {
 	periodic.Run(ctx, outageCheckInterval, func(ctx context.Context) {
