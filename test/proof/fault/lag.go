@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,10 @@ import (
 func lagKinds() []Kind {
 	return []Kind{
 		{Name: "snapshot to a lagging peer", Exclusive: true, Needs: needsFewTrailingLogs, Run: lag},
-		{Name: "snapshot over entries that were never committed", Exclusive: true, Needs: needsFewTrailingLogs, Run: replaceLog},
+		{
+			Name: "snapshot over entries that were never committed", Exclusive: true, Run: replaceLog,
+			Needs: func(t *Target) string { return cmp.Or(needsFewTrailingLogs(t), needsProxies(t)) },
+		},
 	}
 }
 
@@ -90,16 +94,27 @@ func replaceLog(ctx context.Context, t *Target) (evidence string, err error) {
 	return t.ended(ctx, evidence, err)
 }
 
-// appendAlone kills the followers, so that the leader's next entries reach nobody, and then the
-// leader, whose last entry it returns. All of them stay down.
-func (t *Target) appendAlone(ctx context.Context, leader *supervisor.Peer, followers []*supervisor.Peer) (last raft.Log, err error) {
-	if _, err := killAtOnce(followers); err != nil {
+// appendAlone lets the leader append entries that reach nobody, kills all peers, and returns the leader's last entry.
+//
+// Killing the followers is not enough. Each peer has one batch in flight, so if a follower has stored the leader's but
+// dies before it acknowledges it, the leader appends nothing more. The followers' next batches therefore wait in front
+// of the leader until nothing reaches the followers.
+func (t *Target) appendAlone(
+	ctx context.Context, leader *supervisor.Peer, followers []*supervisor.Peer,
+) (last raft.Log, err error) {
+	release := t.Proxies[leader.Name()].Peer.Block(Requests)
+	defer release()
+	if err := hold(ctx, 300*time.Millisecond); err != nil {
 		return last, err
 	}
-	if err := hold(ctx, t.between(50*time.Millisecond, 500*time.Millisecond)); err != nil { // below its lease
+	for _, p := range followers {
+		defer t.Proxies[p.Name()].Peer.Block(Requests)()
+	}
+	release()
+	if err := hold(ctx, t.between(300*time.Millisecond, 500*time.Millisecond)); err != nil { // The lease is longer.
 		return last, err
 	}
-	if _, err := killAtOnce([]*supervisor.Peer{leader}); err != nil {
+	if _, err := killAtOnce(t.Cluster.Peers); err != nil {
 		return last, err
 	}
 	if last, err = readLog(leader, 0); err != nil {

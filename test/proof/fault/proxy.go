@@ -42,6 +42,7 @@ type Proxy struct {
 type path struct {
 	delay, jitter time.Duration
 	held          chan struct{} // nil: nothing is held; closed when it is to go on
+	gate          sync.RWMutex  // gate is locked by Block.
 	waiting       atomic.Int64  // bytes that are held at present
 	touched       atomic.Int64  // bytes that were delayed or held, and went on or were dropped
 }
@@ -109,6 +110,13 @@ func (p *Proxy) Detach(d Direction) (release func()) {
 			close(held)
 		}
 	})
+}
+
+// Block keeps the bytes of a direction back until release is called. It is independent of Hold, so an exclusive fault
+// can use it while another fault holds or releases the same proxy. It must be released before Close.
+func (p *Proxy) Block(d Direction) (release func()) {
+	p.paths[d].gate.Lock()
+	return sync.OnceFunc(p.paths[d].gate.Unlock)
 }
 
 // Reset resets all connections, on both sides; what the proxy holds is lost.
@@ -239,7 +247,7 @@ func (p *Proxy) due(d Direction) time.Time {
 	return time.Now().Add(path.delay + time.Duration(float64(path.jitter)*p.rand.Float64()))
 }
 
-// waitFor waits until a chunk is due and nothing is held.
+// waitFor waits until a chunk is due and nothing is held or blocked.
 func (p *Proxy) waitFor(c chunk, d Direction) {
 	touched := false
 	if wait := time.Until(c.due); !c.due.IsZero() && wait > 0 {
@@ -261,4 +269,6 @@ func (p *Proxy) waitFor(c chunk, d Direction) {
 	if touched {
 		p.paths[d].touched.Add(int64(len(c.bytes)))
 	}
+	p.paths[d].gate.RLock()
+	defer p.paths[d].gate.RUnlock()
 }

@@ -169,3 +169,15 @@ func TestProxyPassesAnEndOn(t *testing.T) {
 		t.Errorf("got %q %v, want the end", line, err)
 	}
 }
+
+func TestProxyBlockOutlastsRelease(t *testing.T) {
+	p, conn := echoProxy(t)
+	release := p.Block(fault.Requests)
+	defer release()
+	p.Hold(fault.Requests)
+	conn.say("one")
+	p.Release(fault.Requests)
+	conn.wantSilence()
+	release()
+	conn.want("one", patience)
+}
