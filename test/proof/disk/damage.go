@@ -17,6 +17,7 @@ const (
 	addressFile  = "peers.json"
 	logFile      = "raft.db"
 	endMarkFile  = "raft.db.end"
+	commitFile   = "raft.db.commit"
 	snapshotMeta = "snapshot meta.json"
 	snapshotBody = "snapshot state.bin"
 	stateFile    = "state file"
@@ -49,7 +50,8 @@ func targets(dir string, pages boltPages) (map[string][]target, error) {
 			return err
 		}
 		switch name := filepath.Base(path); {
-		case inside == lockFile, inside == identityFile, inside == addressFile, name == logFile, name == endMarkFile:
+		case inside == lockFile, inside == identityFile, inside == addressFile,
+			name == logFile, name == endMarkFile, name == commitFile:
 			add(name, inside, -1)
 		case strings.Contains(inside, "snapshots") && name == "meta.json":
 			add(snapshotMeta, inside, -1)
