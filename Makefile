@@ -163,6 +163,7 @@ proof-long:
 	bin/proof disks
 	bin/proof paused -n 500
 	bin/proof orphans
+	bin/proof reverts -n 264
 	bin/proof docker
 	bin/proof bugs
 

@@ -28,6 +28,7 @@ type stage struct {
 
 // stages are the parts of ci, in the sizes that fit into every change. Most parts spend their time waiting for
 // elections and timeouts. Mixed rounds have the machine to themselves, because they fail if they get too little done.
+// So do reverts, in which peers must hear from each other before an election timeout.
 var stages = []stage{
 	{1, []string{"mixed -rounds 8 -round 15s -parallel 2", "mixed -shipped -rounds 2 -round 15s -parallel 2"}},
 	{8, []string{
@@ -35,6 +36,7 @@ var stages = []stage{
 		"corruption -n 34", "corruption -n 34", "powercuts -n 20", "powercuts -n 20",
 		"orphans -n 3", "paused -n 20", "disks -only EIO", "returns -n 24",
 	}},
+	{1, []string{"reverts -n 11"}},
 }
 
 // runsShipped reports whether a part runs the unmodified program. The others need the witness or early snapshots.
@@ -85,11 +87,11 @@ func (p programs) flags(args []string) []string {
 		binary = p.shipped
 	}
 	flags := []string{"-binary", binary}
-	if args[0] == "mixed" {
+	if args[0] == "mixed" || args[0] == "reverts" {
 		flags = append(flags, "-lookupctl", p.lookupctl)
 	}
 	mixesReleases := args[0] == "mixed" && !runsShipped(args)
-	if mixesReleases || args[0] == "orphans" {
+	if mixesReleases || args[0] == "orphans" || args[0] == "reverts" {
 		flags = append(flags, "-old-binary", p.old)
 	}
 	return flags

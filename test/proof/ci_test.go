@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/test/proof/fault"
 )
 
 func TestSaidLast(t *testing.T) {
@@ -46,5 +48,30 @@ func TestDefaultSeedSelectsEachKindOfRound(t *testing.T) {
 	}
 	if len(seen) != 6 {
 		t.Errorf("the rounds have %v, want each of three features with and without repair", seen)
+	}
+}
+
+func TestDefaultSeedSelectsEachKindOfRevert(t *testing.T) {
+	var n uint64
+	part := stages[len(stages)-1].parts[0]
+	if _, err := fmt.Sscanf(part, "reverts -n %d", &n); err != nil {
+		t.Fatalf("the last part is %q: %v", part, err)
+	}
+	type cluster struct {
+		voters int
+		old    bool
+	}
+	scenarios, clusters := map[string]bool{}, map[cluster]bool{}
+	for i := range n {
+		plan := fault.PlanRevert(defaultSeed + i)
+		scenarios[plan.Scenario], clusters[cluster{plan.Voters, plan.Old}] = true, true
+	}
+	if len(clusters) != 4 {
+		t.Errorf("the trials have %v, want three and five voters, with and without old peers", clusters)
+	}
+	for seed := range uint64(100) {
+		if name := fault.PlanRevert(seed).Scenario; !scenarios[name] {
+			t.Fatalf("no trial has the scenario %q", name)
+		}
 	}
 }

@@ -34,6 +34,7 @@ func verbs() []verb {
 		{"paused", "stop leaders with lookups in their sockets and look for old answers", pausedLeader},
 		{"returns", "have nsqds leave and return, with all topics, with fewer, and as other ones", returningNSQDs},
 		{"orphans", "have nsqds withdraw names while a peer is dead, restarted or replaced", orphans},
+		{"reverts", "return disks to snapshots, copy and move them, and look for two histories", reverts},
 		{"docker", "pause, cut off, kill and move containers", docker},
 		{"bugs", "plant each known bug and see that the proof finds it", bugs},
 		{"ci", "all parts except docker and bugs, in the sizes for every change", ci},

@@ -29,7 +29,9 @@ type part struct {
 	binary string
 	only   string
 	first  bool
-	old    string // Only orphans uses old.
+
+	old       string // Only orphans and reverts use old.
+	lookupctl string // Only reverts uses lookupctl.
 }
 
 // newPart parses the flags of a verb that does something n times, and builds a
@@ -41,9 +43,12 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	binary := fs.String("binary", "", "`path` of a lookupd; empty: build one")
 	only := fs.String("only", "", "part of the `names` of what is done; empty: all")
 	first := fs.Bool("first", false, "end at the first broken promise")
-	var old string
-	if kind == "orphans" {
+	var old, lookupctl string
+	if kind == "orphans" || kind == "reverts" {
 		fs.StringVar(&old, "old-binary", "", oldBinaryUsage)
+	}
+	if kind == "reverts" {
+		fs.StringVar(&lookupctl, "lookupctl", "", "`path` of a lookupctl; empty: build one")
 	}
 	if err := fs.Parse(args); err != nil {
 		return nil, err
@@ -52,7 +57,8 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	if err != nil {
 		return nil, err
 	}
-	p := &part{harness: h, kind: kind, n: *count, binary: *binary, only: *only, first: *first, old: old}
+	p := &part{harness: h, kind: kind, n: *count, binary: *binary, only: *only, first: *first}
+	p.old, p.lookupctl = old, lookupctl
 	if p.binary == "" {
 		if p.binary, err = h.build("lookupd", edits...); err != nil {
 			h.close()

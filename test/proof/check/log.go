@@ -10,6 +10,8 @@
 // with an unknown outcome took place, and in which order, which deletes had
 // nothing to delete, which changes ended an ephemeral topic, which topics were
 // withdrawn, and which nsqds a channel repair was hiding.
+//
+// RevertTrial is the judge of the trials in which disks go back in time.
 package check
 
 import (

@@ -21,5 +21,8 @@
 // a bounded time, until all are ready and one leads; it is an error if the cluster
 // does not come back.
 //
+// RevertPlan differs: it forms a cluster of its own, returns disks to snapshots
+// or copies them, and records what happens for package check.
+//
 // Linux only.
 package fault
