@@ -149,7 +149,7 @@ test-faults:
 gate:
 	cd test && $(GO) run ./bench gate $(GATE)
 
-## proof: try to break every promise, about 7 minutes; needs root, loop devices and strace for all of it
+## proof: try to break every promise, about 8 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 
