@@ -93,25 +93,22 @@ func (g *lineageGuard) claim(to registry.NodeID, request any) ([]byte, error) {
 
 // admit returns nil if Raft may see a request.
 func (g *lineageGuard) admit(from registry.NodeID, request any) error {
+	c := claimOf(request)
 	switch req := request.(type) {
 	case *raft.AppendEntriesRequest:
-		c := claimOfEntries(req)
 		g.compareStamp(from, req.PrevLogEntry, req.PrevLogTerm, c.previous)
 		for _, entry := range req.Entries {
 			g.compareStamp(from, entry.Index, entry.Term, raftlog.Stamp(entry))
 		}
 		return g.checkLeader(from, c.log, req.Term)
 	case *raft.InstallSnapshotRequest:
-		c := claimOfSnapshot(req)
 		err := g.checkLeader(from, c.log, req.Term)
 		if err == nil {
-			g.offered.Store(&c.log)
+			g.offered.Store(new(c.log))
 		}
 		return err
-	case *raft.RequestVoteRequest:
-		return g.checkCandidate(from, claimOfCandidate(req.Candidate, req.LastLogTerm, req.LastLogIndex).log)
-	case *raft.RequestPreVoteRequest:
-		return g.checkCandidate(from, claimOfCandidate(nil, req.LastLogTerm, req.LastLogIndex).log)
+	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
+		return g.checkCandidate(from, c.log)
 	}
 	return nil
 }

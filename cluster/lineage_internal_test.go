@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/lineage"
 	"github.com/lookupd/lookupd/store/raftlog"
@@ -55,24 +56,28 @@ var (
 
 func TestGuardAdmitsOnlyPeersWithAllCommits(t *testing.T) {
 	t.Parallel()
+	with := func(field []byte, request any) any {
+		*transport.ClaimField(request) = field
+		return request
+	}
 	heartbeat := func(term uint64, log lineage.Lineage) any {
-		return &raft.AppendEntriesRequest{Term: term, Leader: claim{log: log}.encode()}
+		return with(claim{log: log}.encode(), &raft.AppendEntriesRequest{Term: term})
 	}
 	after := func(previous uint64) any {
 		c := claim{log: logOf(9, 4, ownTerm), previous: previous}
-		return &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 2, Leader: c.encode()}
+		return with(c.encode(), &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 2})
 	}
 	vote := func(log lineage.Lineage) any {
-		return &raft.RequestVoteRequest{Term: 4, Candidate: claim{log: log}.encode()}
+		return with(claim{log: log}.encode(), &raft.RequestVoteRequest{Term: 4})
 	}
 	unclaimed := func(index, term uint64, stamp int64, committed uint64) any {
-		return &raft.AppendEntriesRequest{
-			Term: term, PrevLogEntry: index - 1, PrevLogTerm: 2, LeaderCommitIndex: committed, Leader: []byte(peerB),
+		return with([]byte(peerB), &raft.AppendEntriesRequest{
+			Term: term, PrevLogEntry: index - 1, PrevLogTerm: 2, LeaderCommitIndex: committed,
 			Entries: []*raft.Log{{Index: index, Term: term, AppendedAt: time.Unix(0, stamp)}},
-		}
+		})
 	}
 	preVote := &raft.RequestPreVoteRequest{LastLogTerm: 3, LastLogIndex: 3}
-	snapshot := claim{log: logOf(90, 90, twinTerm)}.encode()
+	snapshot := with(claim{log: logOf(90, 90, twinTerm)}.encode(), &raft.InstallSnapshotRequest{Term: 2})
 	for name, test := range map[string]struct {
 		request any
 		want    error
@@ -84,7 +89,7 @@ func TestGuardAdmitsOnlyPeersWithAllCommits(t *testing.T) {
 		"an unknown history":              {heartbeat(3, lineage.Lineage{Last: 9, Committed: 9}), nil},
 		"the same previous entry":         {after(5), nil},
 		"a leader that has resumed":       {after(77), errOtherHistory},
-		"a snapshot of another history":   {&raft.InstallSnapshotRequest{Term: 2, Leader: snapshot}, errOtherHistory},
+		"a snapshot of another history":   {snapshot, errOtherHistory},
 		"a candidate with all commits":    {vote(logOf(4, 2, ownTerm)), nil},
 		"a candidate without a commit":    {vote(logOf(9, 2, ownTerm, laterTerm(4))), errLacksCommit},
 		"a pre-vote without a commit":     {preVote, errLacksCommit},

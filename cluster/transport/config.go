@@ -68,8 +68,8 @@ type Config struct {
 	// SawActive, if set, is told of each change to ActiveAt.
 	SawActive func(node registry.NodeID, address string)
 
-	// Claim, if set, is called with each request of Raft before it is sent. Its result replaces the deprecated field
-	// for the sender's address, if the request has one. After an error, nothing is sent.
+	// Claim, if set, is called with each request of Raft before it is sent. Its result goes into the
+	// request's ClaimField. After an error, nothing is sent.
 	Claim func(to registry.NodeID, request any) ([]byte, error)
 
 	// What follows lets guard.go see the state that raft's requests would

@@ -84,9 +84,6 @@ func New(cfg Config) *Network {
 	if cfg.Began == nil {
 		cfg.Began = func() Progress { return Progress{} }
 	}
-	if cfg.Claim == nil {
-		cfg.Claim = func(registry.NodeID, any) ([]byte, error) { return nil, nil }
-	}
 	if cfg.RaftLogger == nil {
 		cfg.RaftLogger = hclog.NewNullLogger()
 	}

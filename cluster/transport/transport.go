@@ -34,11 +34,9 @@ type transport struct {
 // InstallSnapshot tells Config.SentAgain when a peer gets the same snapshot again: it has newer data, and
 // ignores this one. Raft would send it for ever.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	claim, err := t.network.cfg.Claim(registry.NodeID(id), args)
-	if err != nil {
+	if err := t.attachClaim(id, args); err != nil {
 		return err
 	}
-	args.Leader = claim
 	if last, _ := t.sent.Swap(id, args.LastLogIndex); last == args.LastLogIndex && t.network.cfg.SentAgain != nil {
 		t.network.cfg.SentAgain()
 		select {
@@ -115,8 +113,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 // sendEntries makes one attempt.
 func (t *transport) sendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-) (err error) {
-	if args.Leader, err = t.network.cfg.Claim(registry.NodeID(id), args); err != nil {
+) error {
+	if err := t.attachClaim(id, args); err != nil {
 		return err
 	}
 	return t.NetworkTransport.AppendEntries(id, target, args, resp)
@@ -138,13 +136,11 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if t.network.silent.Load() {
 		return errSilent
 	}
-	claim, err := t.network.cfg.Claim(registry.NodeID(id), args)
-	if err != nil {
+	args = new(*args) // Raft shares the request between the voters.
+	if err := t.attachClaim(id, args); err != nil {
 		return err
 	}
-	own := *args // Raft shares the request between the voters.
-	own.Candidate = claim
-	return t.NetworkTransport.RequestVote(id, target, &own, resp)
+	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 
 // RequestPreVote implements raft.WithPreVote.
@@ -152,7 +148,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if t.network.silent.Load() {
 		return errSilent
 	}
-	if _, err := t.network.cfg.Claim(registry.NodeID(id), args); err != nil {
+	if err := t.attachClaim(id, args); err != nil {
 		return err
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, args, resp)

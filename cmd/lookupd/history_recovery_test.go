@@ -50,7 +50,7 @@ func TestOldClusterMeetsARecoveredPeerAtItsNextBoot(t *testing.T) {
 		"the time of the quorum is wrong": {clockWasAhead: true, yields: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runCluster(t, 3, func(t *testing.T, c *testCluster) {
+			runCluster(t, 3, func(_ *testing.T, c *testCluster) {
 				recovered, old := c.peers[0], c.peers[1:]
 				time.Sleep(3 * time.Second)
 				c.Cut(recovered.Host)

@@ -41,7 +41,7 @@ func (c *testCluster) transfer() {
 }
 
 func TestRevertedPeerExitsIfItWasSeenFurther(t *testing.T) {
-	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+	runCluster(t, 3, func(_ *testing.T, c *testCluster) {
 		// The peer that was cut off must not be elected without the write that only the other two have.
 		reverted, followers := c.leader()
 		lagging, intact := followers[0], followers[1]
