@@ -19,7 +19,7 @@ import (
 
 // These errors reject a request. A response of Raft would show this peer's term, and could depose a leader in use.
 var (
-	errLacksCommit  = errors.New("the sender's log lacks a committed entry")
+	errLacksCommit  = errors.New("the receiver knows of later entries than the sender")
 	errOtherHistory = errors.New("the two peers have different histories")
 )
 

@@ -16,12 +16,8 @@ import (
 // under the same ID, and whoever runs one has declared the other peers lost. If they were not lost, it was a mistake,
 // and to give way could take the quorum from the cluster that clients use.
 
-const (
-	// rebootTime is how long a cluster that is in use may lack a leader because its peers restart.
-	rebootTime = 5 * time.Minute
-	// absentAfter is how long a member must not have responded before the time of each quorum is recorded.
-	absentAfter = detectorInterval + time.Second
-)
+// rebootTime is how long a cluster that is in use may lack a leader because its peers restart.
+const rebootTime = 5 * time.Minute
 
 // supersededBy returns one of members whose recovery has replaced this peer's cluster, or "". The only voter of a
 // cluster never gives way, because no other peer could show that it is still in use.
@@ -84,10 +80,7 @@ func (n *Node) describeRecovery(stored datadir.Recovery) func() transport.Recove
 // peers. While that member is absent, this is the time of the latest quorum. Once there has been a quorum although it
 // was seen in another cluster, its epoch is forgotten.
 func (n *Node) outliveRecoveries(ctx context.Context) {
-	isAbsent := func(id registry.NodeID) bool {
-		age := n.peers.contacts.ageMS(id)
-		return id != n.ID() && (age < 0 || age > absentAfter.Milliseconds())
-	}
+	isAbsent := func(id registry.NodeID) bool { return id != n.ID() && n.peers.contacts.isAbsent(id) }
 	seenAt := map[registry.NodeID]time.Time{}
 	periodic.Run(ctx, time.Second, func(context.Context) {
 		quorumAt := n.lastBarrier.load()

@@ -126,11 +126,18 @@ func (w *standingWatch) problems() (all []api.HistoryProblem) {
 		all = append(all, *obstacle)
 	}
 	for _, id := range w.possibleMembers() {
-		if w.guard.checkFork(id) != nil {
-			all = append(all, api.HistoryProblem{Kind: api.HistoryFork, With: id.Name()})
-		} else if kind := w.peers.contacts.refusal(id); kind != "" {
-			all = append(all, api.HistoryProblem{Kind: kind, With: id.Name()})
+		var kind api.HistoryKind
+		switch _, isDisplaced := w.peers.displacedAt.Load(id); {
+		case w.guard.checkFork(id) != nil:
+			kind = api.HistoryFork
+		case isDisplaced:
+			kind = api.HistoryDisplaced
+		case w.peers.net.RefusedOldData(id) && w.peers.contacts.isAbsent(id):
+			kind = api.HistoryOldCopy
+		default:
+			continue
 		}
+		all = append(all, api.HistoryProblem{Kind: kind, With: id.Name()})
 	}
 	for _, address := range w.gossip.Twins() {
 		all = append(all, api.HistoryProblem{Kind: api.HistoryCopy, With: address})

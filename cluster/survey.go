@@ -55,7 +55,7 @@ func (s survey) checkCopy(dir *datadir.Dir) error {
 		return fmt.Errorf("%w (found by %s)", ErrCopy, membership.Names(ids))
 	}
 	if ids := s.refusedFor(transport.ErrOldCopy); len(ids) > 0 {
-		return fmt.Errorf("%s: %w: %w", dir.Path("raft", "raft.db"), ErrOldCopy, s.errs[ids[0]])
+		return fmt.Errorf("%s: %w (found by %s)", dir.Path("raft", "raft.db"), ErrOldCopy, membership.Names(ids))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -84,6 +85,10 @@ func (cs *conns) add(c net.Conn, r remote, inbound, wary bool) (admitted *conn, 
 		return nil, nil, false, ErrClosed
 	}
 	if err := seen.check(r, wary); err != nil {
+		if r.ours && !errors.Is(err, ErrDuplicateID) {
+			seen.refusedOldData = true
+			cs.latest[r.node] = seen
+		}
 		return nil, nil, false, err
 	}
 	if r.ours {

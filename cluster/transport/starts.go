@@ -37,6 +37,8 @@ type start struct {
 	reachedAt string
 	// copyRun is a later process that has appeared while this one responded.
 	copyRun string
+	// refusedOldData is true if a process with older data has been refused since this one last responded.
+	refusedOldData bool
 
 	// These also cover the earlier starts.
 	seen     Progress
@@ -97,6 +99,18 @@ func (cs *conns) editStart(node registry.NodeID, edit func(*start)) {
 // Epoch returns the latest start of a peer that this one has admitted, or 0.
 func (n *Network) Epoch(node registry.NodeID) uint64 { return n.conns.start(node).epoch }
 
+// RefusedOldData reports whether a process of a peer was refused for its older data, and none has responded since.
+func (n *Network) RefusedOldData(node registry.NodeID) bool {
+	return n.conns.start(node).refusedOldData
+}
+
+// cannotCatchUp reports whether r, which was refused for its epoch, runs a release that counts its starts, after a
+// start whose epoch followed the clock. It would neither get in nor exit, unless it is told that its data are old.
+func (n *Network) cannotCatchUp(r remote) bool {
+	const maxCountedStarts = 1 << 20
+	return r.protocol < thisProtocol && n.Epoch(r.node) > r.epoch+maxCountedStarts
+}
+
 // Saw notes how far a peer's data go for certain. Its next start must not be behind that. While
 // the present start is not known, because this peer has just joined, nothing is noted: the
 // next connection might be of the same start.
@@ -104,6 +118,7 @@ func (n *Network) Saw(node registry.NodeID, now Progress) {
 	var moved bool
 	var address string
 	n.conns.editStart(node, func(s *start) {
+		s.refusedOldData = false
 		if s.seen.before(now) {
 			s.seen = now
 		}

@@ -59,6 +59,44 @@ func TestRevertedPeerExitsIfItWasSeenFurther(t *testing.T) {
 	})
 }
 
+func TestRevertedMajorityCatchesUpOnceTheRunningPeerHasRestarted(t *testing.T) {
+	runCluster(t, 3, func(_ *testing.T, c *testCluster) {
+		majority, intact := c.peers[:2], c.peers[2]
+		revert := snapshotDisks(majority...)
+		lost := intact.createTopics("lost", 3)
+		time.Sleep(3 * time.Second)
+		killAll(majority...)
+		revert()
+		for _, p := range majority {
+			p.wantFailedStart(cluster.ErrOldCopy)
+		}
+		time.Sleep(time.Minute)
+		intact.awaitProblem(api.LevelCrit, "the data of a, b are an old copy", "restart c, and then start a, b")
+		intact.stop()
+		startAll(intact, majority[0], majority[1])
+		wantTopics(c.peers, lost)
+		intact.awaitVoters(3)
+	})
+}
+
+// The mark names an index that the log has, but another entry than the uncommitted one there.
+func TestCommitMarkOfAnotherLogProtectsNothing(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+		leader, followers := c.leader()
+		p := followers[0]
+		p.stop()
+		c.transfer()
+		p.withLog(func(log *raftlog.Log) {
+			last := log.Found().Last
+			for i := range uint64(9) {
+				noError(t, log.StoreLog(&raft.Log{Index: last.Index + 1 + i, Term: last.Term, Type: raft.LogBarrier}))
+			}
+		})
+		copyFile(t, leader.commitMarkPath(), p.commitMarkPath())
+		startAll(p)
+	})
+}
+
 // The lost start has written one batch, which the next start must not take for its own first one.
 func TestRevertedPeerCatchesUpAndLosesNoWrite(t *testing.T) {
 	for name, isUpgrade := range map[string]bool{"this release": false, "a disk of 0.6.0": true} {
@@ -195,7 +233,7 @@ func TestIntactPeerYieldsToAMajorityThatHasGoneOn(t *testing.T) {
 					t.Errorf("the leader of term %d was deposed in term %d", term, now)
 				}
 				if !test.isUpgrade {
-					majority[0].awaitProblem(api.LevelCrit, "c has another history than", "docs/recovery.md")
+					majority[0].awaitProblem(api.LevelCrit, "the history of c differs", "docs/recovery.md")
 				}
 
 				killAll(majority...)
@@ -236,13 +274,11 @@ func TestTwoHistoriesWithoutAQuorum(t *testing.T) {
 		startAll(a, b)
 		created := a.createTopics("new", 1)
 		killAll(a, b)
-		// The commit mark of the other history fits no entry, and protects none.
-		copyFile(t, intact.commitMarkPath(), b.commitMarkPath())
 		a.start()
 		intact.start()
 		time.Sleep(30 * time.Second)
 		for _, p := range []*testPeer{a, intact} {
-			p.awaitProblem(api.LevelCrit, "c has another history than a", "docs/recovery.md")
+			p.awaitProblem(api.LevelCrit, "the history of c differs from that of a", "docs/recovery.md")
 			if p.serves() || len(p.fatal) > 0 || len(p.problems("state")) != 1 {
 				t.Errorf("%s serves, has exited, or finds %+v", p.name, p.problems("state"))
 			}
@@ -325,8 +361,8 @@ func TestPeerThatGoesBackToBeingAloneIsNamedOnBothSides(t *testing.T) {
 		a.kill()
 		revert()
 		a.start()
-		a.awaitProblem(api.LevelCrit, "has another history than a", "docs/recovery.md")
-		b.awaitProblem(api.LevelCrit, "another history", "docs/recovery.md")
+		a.awaitProblem(api.LevelCrit, "differs from that of a", "docs/recovery.md")
+		b.awaitProblem(api.LevelCrit, "differs from that of", "docs/recovery.md")
 		b.createTopics("served", 1)
 	})
 }
@@ -396,7 +432,7 @@ func TestHealthyElectionsReportNoProblem(t *testing.T) {
 		c.transfer()
 		wantTopics(c.peers, topics, lagging.createTopics("last", 20))
 		for _, p := range c.peers {
-			for _, text := range []string{"history", "no part in elections", "lacks a committed"} {
+			for _, text := range []string{"history", "no part in elections"} {
 				if strings.Contains(p.log.String(), text) {
 					t.Errorf("%s has logged %q", p.name, text)
 				}

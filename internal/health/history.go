@@ -3,23 +3,38 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
 )
 
-// historyFindings describes the forks, copies and recoveries that peers have reported. Peers that have the same problem
-// share a finding.
+// sharedProblem is one kind of problem that several peers have with the same others.
+type sharedProblem struct {
+	kind      api.HistoryKind
+	reporters string
+	with      []string
+}
+
+// historyFindings describes the forks, copies and recoveries that peers have reported.
 func historyFindings(s *api.Status) (findings []api.Finding) {
-	var described []api.HistoryProblem
+	var all []sharedProblem
 	for _, p := range s.Peers {
 		for _, problem := range p.HistoryProblems {
-			if slices.Contains(described, problem) || !speaksFor(s, p, problem) {
-				continue
-			}
-			described = append(described, problem)
 			names := peerNames(s.Peers, func(p api.PeerStatus) bool { return speaksFor(s, p, problem) })
-			findings = append(findings, describeHistoryProblem(s, problem, names))
+			i := slices.IndexFunc(all, func(other sharedProblem) bool {
+				return other.kind == problem.Kind && other.reporters == names
+			})
+			switch {
+			case names == "":
+			case i < 0:
+				all = append(all, sharedProblem{problem.Kind, names, []string{problem.With}})
+			case !slices.Contains(all[i].with, problem.With):
+				all[i].with = append(all[i].with, problem.With)
+			}
 		}
+	}
+	for _, problem := range all {
+		findings = append(findings, problem.describe(s))
 	}
 	return findings
 }
@@ -40,12 +55,13 @@ func speaksFor(s *api.Status, p api.PeerStatus, problem api.HistoryProblem) bool
 	return p.Name < other.Name
 }
 
-// describeHistoryProblem returns the finding for a problem that the peers with these names have reported.
-func describeHistoryProblem(s *api.Status, problem api.HistoryProblem, names string) api.Finding {
-	f := api.Finding{Level: api.LevelCrit, Subject: problem.With}
-	switch with := problem.With; problem.Kind {
+func (p sharedProblem) describe(s *api.Status) api.Finding {
+	slices.Sort(p.with)
+	f, names, with := api.Finding{Level: api.LevelCrit}, p.reporters, strings.Join(p.with, ", ")
+	switch p.kind {
 	case api.HistoryFork:
-		f.What = fmt.Sprintf("%s has another history than %s, as after a return to disk snapshots", with, names)
+		f.What = fmt.Sprintf("the history of %s differs from that of %s, as after a return to disk snapshots",
+			with, names)
 		f.Impact = "each side has changes that the other lacks"
 		f.Next = "choose the side to keep by docs/recovery.md, before you reset any peer"
 	case api.HistoryWaiting:
@@ -58,22 +74,26 @@ func describeHistoryProblem(s *api.Status, problem api.HistoryProblem, names str
 		f.Next = fmt.Sprintf("stop %s, and run 'lookupctl reset' there. If the recovery was a mistake, stop %s instead",
 			names, with)
 	case api.HistoryOldCopy:
-		f.What = fmt.Sprintf("%s runs on an old copy of its data, and is refused by %s", with, names)
-		f.Impact = "it may have forgotten votes and changes"
-		f.Next = fmt.Sprintf("stop %s, and see docs/recovery.md", with)
+		f.What = fmt.Sprintf("the data of %s are an old copy, and refused by %s", with, names)
+		f.Impact = "a peer with such data may have forgotten votes and changes"
+		f.Next = fmt.Sprintf("stop %s, run 'lookupctl reset' there, and start again", with)
+		if !slices.ContainsFunc(s.Peers, isServing) {
+			f.Next = fmt.Sprintf("start any other peer that is down. If that gives no quorum, restart %s, "+
+				"and then start %s to catch up", names, with)
+		}
 	case api.HistoryDisplaced:
 		f.What = fmt.Sprintf("%s refuses %s, because another process has had the same peer ID", with, names)
 		f.Impact = "the two cannot work in one cluster"
 		f.Next = fmt.Sprintf("stop any copy of %s, check its clock, and restart it", names)
 	case api.HistoryCopy:
-		f.Subject, f.What = names, fmt.Sprintf("a copy of %s runs at %s, as on a cloned machine", names, with)
+		f.What = fmt.Sprintf("a copy of %s runs at %s, as on a cloned machine", names, with)
 		f.Impact = "clients of the two get different results"
 		f.Next = "stop the one that you do not want, and run 'lookupctl reset' on its data"
 		if countPeers(s.Peers, isVoter) > 1 { // The other voters admit only one of the two.
 			f.Level = api.LevelWarn
 		}
 	default: // A later release has reported it.
-		f.Level, f.What = api.LevelWarn, fmt.Sprintf("%s: problem %.32q with %s", names, problem.Kind, with)
+		f.Level, f.What = api.LevelWarn, fmt.Sprintf("%s: problem %.32q with %s", names, p.kind, with)
 		f.Next = "run the same command at " + names
 	}
 	return f
@@ -97,9 +117,10 @@ func historySentences(s *api.Status) (sentences string) {
 	return sentences
 }
 
-// HasHistoryProblem reports whether a peer has a problem with its history or ID, or is named in one. The sentence of
-// the status then has better advice than to check its network.
+// HasHistoryProblem reports whether a problem names a peer. The sentence of the status then has the advice for it.
 func HasHistoryProblem(s *api.Status, p api.PeerStatus) bool {
-	return len(p.HistoryProblems) > 0 ||
-		slices.ContainsFunc(historyFindings(s), func(f api.Finding) bool { return f.Subject == p.Name })
+	names := func(problem api.HistoryProblem) bool { return problem.With == p.Name }
+	return slices.ContainsFunc(s.Peers, func(other api.PeerStatus) bool {
+		return slices.ContainsFunc(other.HistoryProblems, names)
+	})
 }

@@ -24,11 +24,16 @@ func TestHistoryProblemsAreNamedOnce(t *testing.T) {
 	}{
 		"a fork, from the side that serves": {
 			problems{slices.Concat(forkWithB, one(api.HistoryFork, "c")), forkWithA, forkWithA},
-			"a has another history than b, c", api.LevelCrit, api.StateDegraded,
+			"the history of a differs from that of b, c", api.LevelCrit, api.StateDegraded,
 		},
 		"an old copy": {
 			problems{oldC, oldC},
-			"c runs on an old copy of its data, and is refused by a, b",
+			"the data of c are an old copy, and refused by a, b",
+			api.LevelCrit, api.StateDegraded,
+		},
+		"two old copies": {
+			problems{slices.Concat(oldC, one(api.HistoryOldCopy, "b"))},
+			"the data of b, c are an old copy",
 			api.LevelCrit, api.StateDegraded,
 		},
 		"a copy that the voters refuse does not hold up a restart": {
