@@ -7,6 +7,7 @@
 //   - availability decides whether this peer can serve.
 //   - failover and watchdog detect a failed leader and a stuck local peer.
 //   - failureDetector polls all peers, and records which of them this one reaches.
+//   - lineageGuard keeps Raft to one history, and standingWatch stops a peer that cannot be in its cluster.
 //   - joiner, configurer and admin form the cluster and change its members.
 //   - duties starts and stops the leader's tasks with its term.
 //   - reporter collects the facts about consensus for status reports.
@@ -22,6 +23,7 @@
 //   - A read index is always requested after the read has begun.
 //   - The cluster ID is on disk before it is visible to other peers or used by Raft.
 //   - A peer that has a cluster ID never creates another cluster.
+//   - A peer follows or votes for only a peer whose log has every entry that it knows to be committed.
 //   - Configuration changes are serialized, and fail if the configuration has changed meanwhile.
 //
 // Node.Open starts Raft, gossip and the peer port. Node.Start starts the loops of the parts and of the Application, and
