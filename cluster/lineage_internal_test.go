@@ -126,6 +126,31 @@ func TestForkEndsWithThePeersStart(t *testing.T) {
 	})
 }
 
+func TestPeerYieldsOnlyToAMajorityOfAnotherHistory(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		n := newHistoryFollower(t)
+		n.guard.noteFork(peerB, 4, time.Time{})
+		serves, down := &peerpb.StatusResponse{}, &peerpb.StatusResponse{Unavailable: true}
+		old := transport.ErrBeforeUpgrade
+		for name, test := range map[string]struct {
+			statuses peerStatuses
+			errs     peerErrors
+			want     error
+		}{
+			"both serve":                  {peerStatuses{peerB: serves, peerC: serves}, nil, ErrAhead},
+			"one serves":                  {peerStatuses{peerB: serves, peerC: down, peerD: serves}, nil, nil},
+			"both are back on 0.6.0":      {nil, peerErrors{peerB: old, peerC: old}, ErrAhead},
+			"one of each":                 {peerStatuses{peerB: serves}, peerErrors{peerC: old}, ErrAhead},
+			"one has this peer's history": {peerStatuses{peerC: serves}, peerErrors{peerB: old}, nil},
+		} {
+			s := survey{statuses: test.statuses, errs: test.errs}
+			if err := s.checkFork(n.guard, n.raft.voters()); !errors.Is(err, test.want) {
+				t.Errorf("%s: got %v, want %v", name, err, test.want)
+			}
+		}
+	})
+}
+
 // Both entries may be uncommitted, and a later leader may replace them.
 func TestForkOfTwoEntriesExpires(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

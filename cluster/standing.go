@@ -125,14 +125,18 @@ func (w *standingWatch) problems() (all []api.HistoryProblem) {
 	if obstacle := w.obstacle.Load(); obstacle != nil && !w.leader.HasLeader() {
 		all = append(all, *obstacle)
 	}
+	alive := w.gossip.Alive()
 	for _, id := range w.possibleMembers() {
+		isSuccessor := func(m membership.Member) bool { return m.ID.Name() == id.Name() && m.ID != id }
 		var kind api.HistoryKind
 		switch _, isDisplaced := w.peers.displacedAt.Load(id); {
+		case slices.ContainsFunc(alive, isSuccessor): // The peer has been reset, and the advice would hit the new one.
+			continue
 		case w.guard.checkFork(id) != nil:
 			kind = api.HistoryFork
 		case isDisplaced:
 			kind = api.HistoryDisplaced
-		case w.peers.net.RefusedOldData(id) && w.peers.contacts.isAbsent(id):
+		case w.peers.net.RefusedOldData(id) && w.peers.contacts.isAbsent(id) && w.raft.isMember(id):
 			kind = api.HistoryOldCopy
 		default:
 			continue

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -71,16 +72,27 @@ func (s survey) checkDisplaced(voters []registry.NodeID) error {
 	return nil
 }
 
-// checkFork fails if a majority of the voters serves without this peer, and has another history.
+// checkFork fails if a majority of the voters goes on without this peer, and has another history.
 func (s survey) checkFork(guard *lineageGuard, voters []registry.NodeID) error {
-	serving := slices.Sorted(maps.Keys(s.statuses.serving()))
-	if !isQuorum(voters, serving...) {
-		return nil
-	}
-	for _, id := range serving {
-		if err := guard.checkFork(id); err != nil && slices.Contains(voters, id) {
-			return err
+	var fork error
+	var serving, reverted []registry.NodeID
+	for _, id := range voters {
+		if status := s.statuses[id]; status != nil && !status.Unavailable {
+			serving = append(serving, id)
+			if err := guard.checkFork(id); err != nil {
+				fork, reverted = err, append(reverted, id)
+			}
 		}
+		// Such a peer shows no status, and does not wait for this one.
+		if errors.Is(s.errs[id], transport.ErrBeforeUpgrade) {
+			reverted = append(reverted, id)
+		}
+	}
+	switch {
+	case fork != nil && isQuorum(voters, serving...):
+		return fork
+	case isQuorum(voters, reverted...):
+		return fmt.Errorf("%w: %s have returned to older data", ErrAhead, membership.Names(reverted))
 	}
 	return nil
 }

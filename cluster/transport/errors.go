@@ -38,6 +38,9 @@ var (
 	ErrOldEpoch = errors.New("a later start of this peer was seen")
 	// ErrOldCopy: that peer was seen further than its data were at its start, or has run elsewhere since.
 	ErrOldCopy = errors.New("the data of this peer are an old copy")
+	// ErrBeforeUpgrade is the ErrOldCopy of a peer that has returned to 0.6.0 and to its data of that time. That
+	// release cannot count up to the epochs since, so no restart lets it in.
+	ErrBeforeUpgrade = fmt.Errorf("%w from before its upgrade", ErrOldCopy)
 	// ErrDuplicateID: another process with the same node id was seen
 	// first, so that two are running from copies of one data directory.
 	ErrDuplicateID = errors.New("two processes run with one identity")

@@ -19,6 +19,9 @@ const (
 	probeHandshakeTimeout = 2 * time.Second
 )
 
+// maxCountedStarts is more than a release that counts its starts ever has, and less than an epoch from the clock.
+const maxCountedStarts = 1 << 20
+
 // Progress is how far a peer's data go: its raft term and the last index of its log. It never
 // goes back. When a later leader replaces entries, its term is stored first.
 type Progress struct{ Term, Index uint64 }
@@ -54,6 +57,8 @@ func (s start) check(r remote, wary bool) error {
 	switch {
 	case r.run == s.copyRun:
 		return fmt.Errorf("%w: an earlier start of %s is still running", ErrDuplicateID, r.node)
+	case wary && r.protocol < thisProtocol && s.epoch > r.epoch+maxCountedStarts:
+		return fmt.Errorf("%w: %s says %d after %d", ErrBeforeUpgrade, r.node, r.epoch, s.epoch)
 	case wary && r.began.before(s.seen):
 		return fmt.Errorf("%w: %s was seen at entry %d of term %d, and starts at entry %d of term %d",
 			ErrOldCopy, r.node, s.seen.Index, s.seen.Term, r.began.Index, r.began.Term)
@@ -102,13 +107,6 @@ func (n *Network) Epoch(node registry.NodeID) uint64 { return n.conns.start(node
 // RefusedOldData reports whether a process of a peer was refused for its older data, and none has responded since.
 func (n *Network) RefusedOldData(node registry.NodeID) bool {
 	return n.conns.start(node).refusedOldData
-}
-
-// cannotCatchUp reports whether r, which was refused for its epoch, runs a release that counts its starts, after a
-// start whose epoch followed the clock. It would neither get in nor exit, unless it is told that its data are old.
-func (n *Network) cannotCatchUp(r remote) bool {
-	const maxCountedStarts = 1 << 20
-	return r.protocol < thisProtocol && n.Epoch(r.node) > r.epoch+maxCountedStarts
 }
 
 // Saw notes how far a peer's data go for certain. Its next start must not be behind that. While

@@ -128,18 +128,16 @@ func TestPeerOfTheLastReleaseIsToldThatItCannotCatchUp(t *testing.T) {
 	for name, test := range map[string]struct {
 		protocol uint32
 		seen     uint64
-		began    transport.Progress
 		want     peerpb.Refusal
 	}{
-		"after an epoch from the clock": {1, 1e12, transport.Progress{}, told},
-		"after a counted epoch":         {1, 5, transport.Progress{}, untold},
-		"by a peer that has not served": {1, 1e12, transport.Progress{Term: 1}, untold},
-		"this release":                  {2, 1e12, transport.Progress{}, untold},
+		"after an epoch from the clock": {1, 1e12, told},
+		"after a counted epoch":         {1, 5, untold},
+		"this release":                  {2, 1e12, untold},
 	} {
-		n := newAddresses().open(t, nodeA, &handler{}, beganAt(test.began), func(c *transport.Config) {
+		n := newAddresses().open(t, nodeA, &handler{}, func(c *transport.Config) {
 			c.Epochs = map[registry.NodeID]uint64{nodeB: test.seen}
 		})
-		got := greet(t, n, func(h *peerpb.Hello) { h.MaxProtocol = test.protocol }).GetRefusal()
+		got := greet(t, n, func(h *peerpb.Hello) { h.MaxProtocol, h.BeganTerm = test.protocol, 1 }).GetRefusal()
 		if got != test.want || !n.RefusedOldData(nodeB) {
 			t.Errorf("%s: got %v, want %v and a record of the refusal", name, got, test.want)
 		}

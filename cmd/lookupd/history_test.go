@@ -71,11 +71,29 @@ func TestRevertedMajorityCatchesUpOnceTheRunningPeerHasRestarted(t *testing.T) {
 			p.wantFailedStart(cluster.ErrOldCopy)
 		}
 		time.Sleep(time.Minute)
-		intact.awaitProblem(api.LevelCrit, "the data of a, b are an old copy", "restart c, and then start a, b")
+		intact.awaitProblem(api.LevelCrit, "a, b came with an old copy", "restart c, and then start a, b")
 		intact.stop()
 		startAll(intact, majority[0], majority[1])
 		wantTopics(c.peers, lost)
 		intact.awaitVoters(3)
+	})
+}
+
+func TestAdviceToResetAPeerEndsWithItsReset(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+		leader, followers := c.leader()
+		p := followers[0]
+		revert := snapshotDisks(p)
+		p.createTopics("lost", 1)
+		p.kill()
+		revert()
+		p.wantFailedStart(cluster.ErrOldCopy)
+		leader.awaitProblem(api.LevelCrit, p.name+" came with an old copy", "lookupctl reset")
+		p.dataPath = t.TempDir() + "/data"
+		p.start()
+		if time.Sleep(time.Second); strings.Contains(leader.status().Sentence, "Problem") {
+			t.Errorf("the status is %q", leader.status().Sentence)
+		}
 	})
 }
 

@@ -74,13 +74,9 @@ func (p sharedProblem) describe(s *api.Status) api.Finding {
 		f.Next = fmt.Sprintf("stop %s, and run 'lookupctl reset' there. If the recovery was a mistake, stop %s instead",
 			names, with)
 	case api.HistoryOldCopy:
-		f.What = fmt.Sprintf("the data of %s are an old copy, and refused by %s", with, names)
+		f.What = fmt.Sprintf("%s came with an old copy of the data, which %s refused", with, names)
 		f.Impact = "a peer with such data may have forgotten votes and changes"
-		f.Next = fmt.Sprintf("stop %s, run 'lookupctl reset' there, and start again", with)
-		if !slices.ContainsFunc(s.Peers, isServing) {
-			f.Next = fmt.Sprintf("start any other peer that is down. If that gives no quorum, restart %s, "+
-				"and then start %s to catch up", names, with)
-		}
+		f.Next = p.adviseOnOldCopy(s, with)
 	case api.HistoryDisplaced:
 		f.What = fmt.Sprintf("%s refuses %s, because another process has had the same peer ID", with, names)
 		f.Impact = "the two cannot work in one cluster"
@@ -97,6 +93,21 @@ func (p sharedProblem) describe(s *api.Status) api.Finding {
 		f.Next = "run the same command at " + names
 	}
 	return f
+}
+
+// adviseOnOldCopy advises a reset only if a peer that refuses the copy has a quorum without it.
+func (p sharedProblem) adviseOnOldCopy(s *api.Status, with string) string {
+	refuses := api.HistoryProblem{Kind: p.kind, With: p.with[0]}
+	switch {
+	case slices.ContainsFunc(s.Peers, func(peer api.PeerStatus) bool {
+		return isServing(peer) && slices.Contains(peer.HistoryProblems, refuses)
+	}):
+		return fmt.Sprintf("start %s with the latest data. If those are lost, run 'lookupctl reset' there first", with)
+	case slices.ContainsFunc(s.Peers, isServing):
+		return "see docs/recovery.md, before you reset any peer"
+	}
+	return fmt.Sprintf("start any other peer that is down. If that gives no quorum, restart %s, "+
+		"and then start %s on this release to catch up", p.reporters, with)
 }
 
 // historyAdvice returns the step for the first critical problem, or "".

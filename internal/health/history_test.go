@@ -28,12 +28,12 @@ func TestHistoryProblemsAreNamedOnce(t *testing.T) {
 		},
 		"an old copy": {
 			problems{oldC, oldC},
-			"the data of c are an old copy, and refused by a, b",
+			"c came with an old copy of the data, which a, b refused",
 			api.LevelCrit, api.StateDegraded,
 		},
 		"two old copies": {
 			problems{slices.Concat(oldC, one(api.HistoryOldCopy, "b"))},
-			"the data of b, c are an old copy",
+			"b, c came with an old copy",
 			api.LevelCrit, api.StateDegraded,
 		},
 		"a copy that the voters refuse does not hold up a restart": {
@@ -56,6 +56,19 @@ func TestHistoryProblemsAreNamedOnce(t *testing.T) {
 			t.Errorf("%s: the findings are %+v", name, found)
 		} else if s.State != test.state || !strings.Contains(s.Sentence, found[0].Next) {
 			t.Errorf("%s: the status is %q", name, s.Sentence)
+		}
+	}
+}
+
+func TestResetIsAdvisedOnlyBesideAQuorumWithoutTheOldCopy(t *testing.T) {
+	for serving, want := range map[string]string{"ab": "'lookupctl reset'", "b": "before you reset", "": "restart a"} {
+		s := testutil.HealthyStatus()
+		s.Peers[0].HistoryProblems = []api.HistoryProblem{{Kind: api.HistoryOldCopy, With: "c"}}
+		for i, p := range s.Peers {
+			s.Peers[i].Serving = new(strings.Contains(serving, p.Name))
+		}
+		if health.Summarize(s, health.LocalPeer{Ready: true}); !strings.Contains(s.Sentence, want) {
+			t.Errorf("while %q serve, the status is %q", serving, s.Sentence)
 		}
 	}
 }
