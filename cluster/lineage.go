@@ -27,6 +27,10 @@ var (
 // later leader can still replace them. Raft repeats a rejected request at least every 11 s.
 const stampForkLifetime = 30 * time.Second
 
+// claimedTerms is how many of its latest terms a leader describes at least. Those from the previous entry on keep the
+// logs apart. The others let a peer that has gone back reject the first request, which would else depose its leader.
+const claimedTerms = 8
+
 // lineageGuard applies the rule of package lineage to the requests between Raft and other peers. It never stops the
 // peer, which is left to standingWatch. It is safe for concurrent use.
 type lineageGuard struct {
@@ -77,10 +81,12 @@ func (g *lineageGuard) claim(to registry.NodeID, request any) ([]byte, error) {
 	own := g.raftLog.Lineage()
 	switch req := request.(type) {
 	case *raft.AppendEntriesRequest:
-		// The earlier terms are unnecessary, because logs with one entry in common have the same ones before it.
 		first := req.PrevLogEntry
 		if first == 0 && len(req.Entries) == 0 { // This is a heartbeat.
 			first = own.Last
+		}
+		if len(own.Terms) > 0 {
+			first = min(first, own.Terms[max(0, len(own.Terms)-claimedTerms)].First)
 		}
 		return claim{log: own.Since(first), previous: g.stampAt(req.PrevLogEntry, req.PrevLogTerm)}.encode(), nil
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:

@@ -178,6 +178,20 @@ func TestClaimHasTheStampOnlyOfTheRequestsEntry(t *testing.T) {
 	})
 }
 
+// A peer that has gone back may have none of the entries of the sender's last terms.
+func TestHeartbeatClaimsTheLatestTerms(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		n := newHistoryFollower(t)
+		for i := range uint64(7) {
+			must(t, n.raftLog.StoreLog(&raft.Log{Index: 6 + i, Term: 3 + i, Type: raft.LogNoop}))
+		}
+		encoded, err := n.claim(peerC, &raft.AppendEntriesRequest{})
+		if got, _ := parseClaim(encoded); err != nil || len(got.log.Terms) != 8 || got.log.Terms[0] != ownTerm {
+			t.Errorf("the claim is %+v, %v", got, err)
+		}
+	})
+}
+
 func TestReadIndexOfAnotherHistoryConfirmsNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		n := newHistoryFollower(t)

@@ -269,19 +269,24 @@ func TestIntactPeerThatWasCutOffYieldsToo(t *testing.T) {
 		majority, intact := c.peers[:2], c.peers[2]
 		revert := snapshotDisks(majority...)
 		c.transfer()
-		c.transfer()
+		if c.transfer(); !intact.daemon.node.IsLeader() { // Its last requests arrive once the network has healed.
+			intact.must(http.MethodPost, api.PathLeaderTransfer+"?to=c", "")
+		}
 		intact.createTopics("lost", 10)
 		time.Sleep(3 * time.Second)
 		c.Cut(intact.Host)
 		killAll(majority...)
 		revert()
 		startAll(majority...)
-		created := majority[0].createTopics("new", 1)
+		created, term := majority[0].createTopics("new", 1), majority[0].daemon.node.RaftInfo().Term
 		c.Heal()
 		if err := intact.awaitExit(); !errors.Is(err, cluster.ErrAhead) {
 			t.Errorf("the peer exits with %v", err)
 		}
 		wantTopics(majority, created)
+		if now := majority[0].status().Term; now != term {
+			t.Errorf("the leader of term %d was deposed in term %d", term, now)
+		}
 	})
 }
 
