@@ -50,7 +50,7 @@ type Contents struct {
 	Stable      Stable
 	// Marked is an index that the log reached during the peer's latest run, or 0 if none is known.
 	Marked uint64
-	// Compacted is the lineage that was saved with a snapshot, and Logged that of the entries from First to Last.
+	// Compacted is the lineage that was saved before a compaction, and Logged that of the entries from First to Last.
 	Compacted, Logged lineage.Lineage
 	Commit            CommitMark
 }

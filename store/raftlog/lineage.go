@@ -10,7 +10,7 @@ import (
 	"github.com/lookupd/lookupd/store/lineage"
 )
 
-// keyLineage has the lineage up to the latest snapshot, after a checksum. The rest is derived from the entries.
+// keyLineage has the lineage of the deleted entries, after a checksum. The rest is derived from the entries.
 const keyLineage = "lookupd.lineage"
 
 // Stamp tells an entry from any other with its index and term. It is 0 for the first entry of a cluster.
@@ -83,13 +83,13 @@ func (l *Log) updateLineage(change func(*lineage.Lineage)) lineage.Lineage {
 	return l.lineage
 }
 
-// Snapshotted saves the lineage up to a new snapshot. It must be called before Raft deletes those entries. A snapshot
-// that ends after the last commit comes from a leader and replaces the log. offered is the lineage of that leader.
+// Snapshotted must be called for each new snapshot. One that ends after the last commit comes from a leader and
+// replaces the log. offered is the lineage of that leader.
 func (l *Log) Snapshotted(end Position, offered lineage.Lineage) error {
-	now := l.updateLineage(func(own *lineage.Lineage) {
-		if end.Index <= own.Committed {
-			return
-		}
+	if end.Index <= l.Lineage().Committed {
+		return nil
+	}
+	l.updateLineage(func(own *lineage.Lineage) {
 		*own = own.Until(own.Committed)
 		if offered.At(end.Index).Number == end.Term {
 			*own = own.Extend(offered.Until(end.Index))
@@ -97,11 +97,28 @@ func (l *Log) Snapshotted(end Position, offered lineage.Lineage) error {
 		*own = own.Extend(end.Lineage())
 		own.Committed = end.Index
 	})
+	return l.saveLineage()
+}
+
+// saveLineage stores the committed part of the lineage, unless it has no new term. The transaction would delay the next
+// entries, and on a slow disk that can cost the leader its lease.
+func (l *Log) saveLineage() error {
 	l.mu.Lock()
-	owner := l.stable
+	owner, saved := l.stable, l.savedTerm
 	l.mu.Unlock()
-	encoded := now.Until(end.Index).Append(nil)
-	return l.guard.run("store the lineage", func() error {
+	own := l.Lineage()
+	last := own.At(own.Committed)
+	if last == saved {
+		return nil
+	}
+	encoded := own.Until(own.Committed).Append(nil)
+	err := l.guard.run("store the lineage", func() error {
 		return l.backend.Set([]byte(keyLineage), append([]byte(lineageHeader(owner, encoded)), encoded...))
 	})
+	if err == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.savedTerm = last
+	}
+	return err
 }

@@ -51,6 +51,25 @@ func TestLineageOutlastsTruncationAndCompaction(t *testing.T) {
 	wantLineage(t, l, dir, snapshot, lineage.Lineage{Terms: terms, Last: 25, Committed: 16})
 }
 
+// On a slow disk, a transaction beside that of the next entries can cost the leader its lease.
+func TestLineageIsSavedOnlyBeforeANewTermIsCompacted(t *testing.T) {
+	t.Parallel()
+	dir, transactions := t.TempDir(), 0
+	l := openWith(t, dir, raftlog.Config{Retry: func(run func() error) error { transactions++; return run() }})
+	term := elect(t, l, 2, 1, 30)
+	snapshot := raftlog.Position{Term: 2, Index: 20}
+	l.Commit(20)
+	transactions = 0
+	must(t, l.Snapshotted(snapshot, lineage.Lineage{}))
+	must(t, l.DeleteRange(1, 5))
+	l.Commit(25)
+	must(t, l.DeleteRange(6, 15))
+	if transactions != 3 {
+		t.Errorf("a snapshot and two compactions took %d transactions, want 3", transactions)
+	}
+	wantLineage(t, l, dir, snapshot, lineage.Lineage{Terms: []lineage.Term{term}, Last: 30, Committed: 25})
+}
+
 func TestInstalledSnapshotBringsTheLeadersLineage(t *testing.T) {
 	t.Parallel()
 	leaders := []lineage.Term{{Number: 4, First: 8, ID: 44}, {Number: 6, First: 40, ID: 66}}

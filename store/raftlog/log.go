@@ -84,6 +84,8 @@ type Log struct {
 	mu       sync.Mutex // held while the stable store is written; OnFatal may be called with it
 	stable   Stable     // as on disk
 	voteTerm uint64     // term of the vote that raft is about to give, 0 if none
+
+	savedTerm lineage.Term // savedTerm is the last run that this start has saved under keyLineage. mu guards it.
 }
 
 var (
@@ -256,6 +258,11 @@ func (l *Log) RemoveReplaced(snapshot Position) error {
 }
 
 func (l *Log) DeleteRange(first, last uint64) error {
+	if first <= l.Lineage().Committed { // The lineage can no longer be derived from these entries.
+		if err := l.saveLineage(); err != nil {
+			return err
+		}
+	}
 	return l.guard.run("delete log entries", func() error {
 		end, err := l.backend.LastIndex()
 		if err == nil && last >= end {
