@@ -58,7 +58,8 @@ type otherLog struct {
 }
 
 func (o otherLog) isForked() bool {
-	return o.forkAt > 0 && (o.forkUntil.IsZero() || time.Now().Before(o.forkUntil))
+	hasExpired := !o.forkUntil.IsZero() && !time.Now().Before(o.forkUntil)
+	return o.forkAt > 0 && !hasExpired
 }
 
 // committingFSM records each commit before any client can learn of it.

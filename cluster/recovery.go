@@ -39,7 +39,9 @@ func (s survey) supersededBy(self registry.NodeID, voters, members []registry.No
 func (s survey) outlives(recovery transport.Recovery) bool {
 	for _, status := range s.statuses {
 		sinceLeader := time.Duration(status.LastContactMs) * time.Millisecond
-		if sinceLeader >= 0 && sinceLeader < rebootTime && (recovery.Age == 0 || sinceLeader < recovery.Age) {
+		hadLeaderLately := sinceLeader >= 0 && sinceLeader < rebootTime
+		wasBeforeRecovery := recovery.Age != 0 && sinceLeader >= recovery.Age
+		if hadLeaderLately && !wasBeforeRecovery {
 			return true
 		}
 	}

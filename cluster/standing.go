@@ -88,7 +88,9 @@ func (w *standingWatch) check(ctx context.Context) error {
 		s.sinceQuorum = time.Since(at)
 	}
 	obstacle := w.findObstacle(s, voters)
-	if before := w.obstacle.Swap(obstacle); obstacle != nil && (before == nil || *before != *obstacle) {
+	before := w.obstacle.Swap(obstacle)
+	isNew := obstacle != nil && (before == nil || *before != *obstacle)
+	if isNew {
 		w.log.Error("this peer takes no part in elections: run 'lookupctl check'",
 			"reason", obstacle.Kind, "peer", obstacle.With)
 	}

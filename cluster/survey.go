@@ -66,7 +66,8 @@ func (s survey) checkCopy(dir *datadir.Dir) error {
 func (s survey) checkDisplaced(voters []registry.NodeID) error {
 	ids, serving := s.refusedFor(transport.ErrOldEpoch), s.statuses.serving()
 	serves := func(id registry.NodeID) bool { return serving[id] != nil }
-	if len(ids) > 0 && (slices.ContainsFunc(voters, serves) || !isQuorum(voters, without(voters, ids...)...)) {
+	isShutOut := slices.ContainsFunc(voters, serves) || !isQuorum(voters, without(voters, ids...)...)
+	if len(ids) > 0 && isShutOut {
 		return fmt.Errorf("%w (found by %s)", ErrDisplaced, membership.Names(ids))
 	}
 	return nil

@@ -120,8 +120,10 @@ func (n *Network) Saw(node registry.NodeID, now Progress) {
 		if s.seen.before(now) {
 			s.seen = now
 		}
-		if moved = now != (Progress{}) && s.activeAt != s.advertised; moved {
-			s.activeAt, address = s.advertised, s.advertised
+		address = s.advertised
+		moved = now != Progress{} && s.activeAt != address
+		if moved {
+			s.activeAt = address
 		}
 	})
 	if moved && n.cfg.SawActive != nil {

@@ -26,7 +26,8 @@ func (l Lineage) FirstDifference(other Lineage) (first uint64) {
 // Lacks reports whether l is known to lack one of the entries that other has up to index.
 func (l Lineage) Lacks(other Lineage, index uint64) bool {
 	first := l.FirstDifference(other)
-	return l.Last < index || first > 0 && first <= index
+	differs := first > 0 && first <= index
+	return l.Last < index || differs
 }
 
 // Conflicts reports whether both peers have committed different entries at one index. Raft rules that out at any time,
