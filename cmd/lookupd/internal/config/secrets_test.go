@@ -5,7 +5,10 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/secretfiles"
+	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
@@ -39,6 +42,34 @@ func TestBadFileIsBlamedOnItsOwnFlag(t *testing.T) {
 				t.Errorf("-%s=%s: %v", broken, bad, err)
 			}
 		}
+	}
+}
+
+func TestSecretsDirStandsForTheFourFilesOfPeers(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir() + "/secrets"
+	if err := secrets.Create(dir, "test", secrets.Hosts{Names: []string{"localhost"}}, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	otherKeys := secretstest.WriteGossipKeys(t, t.TempDir(), secretstest.GossipKey())
+	peer := secrets.Files{Certificate: dir + "/peer.pem", Key: dir + "/peer-key.pem", Authorities: dir + "/ca.pem"}
+	for flag, gossipKeys := range map[string]string{"": dir + "/gossip.key", otherKeys: otherKeys} {
+		cfg, err := Parse([]string{"-bootstrap-expect=3", "-gossip-key-file=" + flag},
+			[]string{"LOOKUPD_SECRETS_DIR=" + dir})
+		if err != nil {
+			t.Fatal(err)
+		}
+		// The directory also has a certificate for HTTPS, which stays off.
+		if want := (secretfiles.Paths{Peer: peer, GossipKeys: gossipKeys}); cfg.secretPaths != want {
+			t.Errorf("got %+v, want %+v", cfg.secretPaths, want)
+		}
+	}
+	if err := os.Remove(peer.Key); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Parse([]string{"-check-config", "-secrets-dir=" + dir}, nil)
+	if err == nil || !strings.Contains(err.Error(), "-peer-tls-key (-secrets-dir): ") {
+		t.Errorf("without the key: %v", err)
 	}
 }
 
