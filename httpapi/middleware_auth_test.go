@@ -73,6 +73,33 @@ func TestAdminTokenGrantsAccessUntilRevoked(t *testing.T) {
 	}
 }
 
+func TestTokenIsAcceptedBesideAGatewaysAuthorization(t *testing.T) {
+	t.Parallel()
+	const lookupToken = "0123456789abcdef-lookup"
+	p := serveRemote(t, func(c *httpapi.Config) {
+		c.Tokens = httpapi.Tokens{Admin: fixedTokens(goodToken), Lookup: fixedTokens(lookupToken)}
+	})
+	for _, test := range []struct {
+		token, authorization string
+		read, admin          int
+	}{
+		{goodToken, "", 200, 200},
+		{goodToken, "Basic b3BzOnBhc3N3b3Jk", 200, 200},
+		{goodToken, "Bearer for-the-gateway-itself", 200, 200},
+		{goodToken, "Bearer " + lookupToken, 200, 200},
+		{lookupToken, "Bearer " + goodToken, 200, 200},
+		{revokedToken, "Bearer " + lookupToken, 200, 403},
+		{revokedToken, "Basic b3BzOnBhc3N3b3Jk", 401, 403},
+		{"", "", 401, 403},
+	} {
+		headers := []string{"Lookupd-Token: " + test.token, "Authorization: " + test.authorization}
+		read, admin := p.do("GET /topics", headers...), p.do("GET /debug/pprof/cmdline", headers...)
+		if read.status != test.read || admin.status != test.admin {
+			t.Errorf("%q: got %d and %d, want %d and %d", headers, read.status, admin.status, test.read, test.admin)
+		}
+	}
+}
+
 func TestProxiedRequestsGetNoAdminAccess(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t, func(c *httpapi.Config) { c.Tokens.Admin = fixedTokens(goodToken) })

@@ -63,6 +63,10 @@ const (
 	PathBundle         = "/v1/bundle"
 )
 
+// HeaderToken is a request header that holds a token. It is the alternative to "Authorization: Bearer" for clients of a
+// gateway that needs that header for itself. Peers of 0.6.0 ignore it.
+const HeaderToken = "Lookupd-Token"
+
 // lookupd adds these headers to its responses.
 const (
 	HeaderError  = "X-Lookupd-Error"    // HeaderError holds the error code of a 503 response.

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 // Client is what is known about the other end of a connection. It lasts from one request to the next, and only the
@@ -33,7 +35,7 @@ func (c *Client) Repeats(r *http.Request) bool {
 	fingerprint := []string{r.Method}
 	for name, values := range r.Header {
 		switch name {
-		case "User-Agent", "Accept", "Accept-Encoding", "Authorization":
+		case "User-Agent", "Accept", "Accept-Encoding", "Authorization", api.HeaderToken:
 			fingerprint = append(fingerprint, name+": "+strings.Join(values, ","))
 		default:
 			c.shared = true
