@@ -85,7 +85,7 @@ var arrows = map[string][]string{
 		"internal/rate", "internal/tcp", "internal/netstack",
 	},
 	"httpapi": {
-		"internal/clients", "internal/fallback", "internal/periodic", "cluster/orphans",
+		"internal/clients", "internal/fallback", "internal/periodic", "internal/secrets", "cluster/orphans",
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
 		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/tcp", "internal/values", "internal/netstack",
 	},

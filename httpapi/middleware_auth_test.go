@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/secrets"
 )
 
 const goodToken, revokedToken = "0123456789abcdef-token", "0123456789abcdef-revoked"
@@ -18,7 +18,9 @@ const goodToken, revokedToken = "0123456789abcdef-token", "0123456789abcdef-revo
 func bearer(token string) string { return "Authorization: Bearer " + token }
 
 // tokenSet holds tokens that a test can replace while the server uses them.
-type tokenSet struct{ tokens atomic.Pointer[[][]byte] }
+type tokenSet struct {
+	tokens atomic.Pointer[[]secrets.Token]
+}
 
 func newTokenSet(tokens ...string) *tokenSet {
 	s := &tokenSet{}
@@ -27,12 +29,23 @@ func newTokenSet(tokens ...string) *tokenSet {
 }
 
 func (s *tokenSet) replace(tokens ...string) {
-	s.tokens.Store(new(bytes.Fields([]byte(strings.Join(tokens, " ")))))
+	var all []secrets.Token
+	for _, line := range tokens {
+		secret, comment, _ := strings.Cut(line, " # ")
+		token := secrets.NewToken(secret)
+		token.Comment = comment
+		all = append(all, token)
+	}
+	s.tokens.Store(&all)
 }
 
-func (s *tokenSet) current() [][]byte { return *s.tokens.Load() }
+func (s *tokenSet) current() []secrets.Token { return *s.tokens.Load() }
 
-func fixedTokens(tokens ...string) func() [][]byte { return newTokenSet(tokens...).current }
+func fixedTokens(tokens ...string) func() []secrets.Token { return newTokenSet(tokens...).current }
+
+func localTokens() map[string]secrets.Token {
+	return map[string]secrets.Token{"root": secrets.NewToken(localToken)}
+}
 
 func TestAdminTokenGrantsAccessUntilRevoked(t *testing.T) {
 	t.Parallel()
@@ -126,7 +139,7 @@ func TestAdminRequestsAreLoggedOnceWithoutTheToken(t *testing.T) {
 	var logged lockedBuffer
 	p := serveOne(t, func(c *httpapi.Config) {
 		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-		c.Tokens = httpapi.Tokens{Admin: fixedTokens(goodToken), Local: localToken}
+		c.Tokens = httpapi.Tokens{Admin: fixedTokens(goodToken), Local: localTokens()}
 	})
 	p.do("GET /debug/pprof/cmdline")
 	p.do("GET /debug/pprof/cmdline", "Authorization: Bearer "+goodToken)
@@ -226,7 +239,7 @@ func TestWriteTokensLeaveLookupsOpen(t *testing.T) {
 	const one, two = "token-number-1-for-writes", "token-number-2-for-lookups"
 	writes, lookups := fixedTokens(one), fixedTokens(two)
 	for name, test := range map[string]struct {
-		lookups    func() [][]byte
+		lookups    func() []secrets.Token
 		read, with int // These are the statuses of a lookup without a token and of a write with a lookup token.
 	}{
 		"alone":                    {nil, 200, 401},

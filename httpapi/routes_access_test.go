@@ -66,7 +66,7 @@ func withAllRoutes(c *httpapi.Config) { c.UI, c.Process = true, newFakeProcess()
 func allTokens() httpapi.Tokens {
 	return httpapi.Tokens{
 		Lookup: fixedTokens(tokenForLookups), Write: fixedTokens(tokenForWrites), Admin: fixedTokens(tokenForAdmins),
-		Local: localToken,
+		Local: localTokens(),
 	}
 }
 
@@ -136,13 +136,13 @@ func TestLoopbackWithoutATokenGetsOnlyWhatAnyClientGets(t *testing.T) {
 		tokens  httpapi.Tokens
 		refused map[string]int // This is the status for each access level. The other levels are served.
 	}{
-		"no token files": {httpapi.Tokens{Local: localToken}, map[string]int{"admin": forbidden}},
+		"no token files": {httpapi.Tokens{Local: localTokens()}, map[string]int{"admin": forbidden}},
 		"a write token file": {
-			httpapi.Tokens{Local: localToken, Write: fixedTokens(tokenForWrites)},
+			httpapi.Tokens{Local: localTokens(), Write: fixedTokens(tokenForWrites)},
 			map[string]int{"admin": forbidden, "write": unauthorized},
 		},
 		"a lookup token file": {
-			httpapi.Tokens{Local: localToken, Lookup: fixedTokens(tokenForLookups)},
+			httpapi.Tokens{Local: localTokens(), Lookup: fixedTokens(tokenForLookups)},
 			map[string]int{"admin": forbidden, "write": unauthorized, "lookup": unauthorized},
 		},
 		"all token files": {

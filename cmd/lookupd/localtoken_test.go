@@ -1,12 +1,21 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/secretfiles"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/localtoken"
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -56,5 +65,33 @@ func TestOnlyTheTokenOfThisStartMakesLoopbackAnAdmin(t *testing.T) {
 		if grant, _ := localtoken.Fetch(t.Context(), addresses[0].(*net.TCPAddr).AddrPort()); grant.Token == outdated {
 			t.Error("the stopped peer still offers its token")
 		}
+	}
+}
+
+func TestCheckReportsAMissingLocalTokenAndADoubtfulLine(t *testing.T) {
+	tokens := t.TempDir() + "/tokens"
+	secretstest.Replace(t, tokens, []byte("# quoted\n'0123456789abcdef'\n"))
+	cfg := loopbackOptions(t, t.TempDir()+"/data", "-lookup-token-file="+tokens, "-stop-timeout=30s")
+	if cfg.Warnings[secretfiles.DoubtfulLinesWarning] == nil {
+		t.Errorf("the warnings of the start and of -check-config are %v", cfg.Warnings)
+	}
+	d := newHostDaemon(t, cfg, logging.New(io.Discard, cfg))
+	d.env.offerToken = func(netip.AddrPort, localtoken.Grant) (func(), error) {
+		return nil, os.NewSyscallError("socket", syscall.EAFNOSUPPORT)
+	}
+	if err := d.start(); err != nil {
+		t.Fatal(err)
+	}
+	testutil.Eventually(t, func() error {
+		body, _ := get(t, "http://"+d.http.Addr().String()+api.PathCheck)
+		for _, want := range []string{"offers no local token: socket: address", "line 2 in -lookup-token-file"} {
+			if !strings.Contains(body, want) {
+				return fmt.Errorf("no %q in %s", want, body)
+			}
+		}
+		return nil
+	})
+	if err := d.stop(); err != nil {
+		t.Error(err)
 	}
 }

@@ -20,6 +20,8 @@ type Security struct {
 	FileErrors []FileError `json:"file_errors,omitempty"`
 	// The same for files that the peer's -config file no longer names, so that a restart ends the error.
 	SupersededFiles []FileError `json:"superseded_files,omitempty"`
+	// The lines of token files that count as one token, but have punctuation that suggests a list, quotes or a heading.
+	DoubtfulTokens []TokenLine `json:"doubtful_tokens,omitempty"`
 	// What other users of the peer's host can do.
 	LocalAccess *LocalAccess `json:"local_access,omitempty"`
 }
@@ -55,6 +57,30 @@ type LocalAccess struct {
 	Sandbox bool `json:"sandbox"`
 	// The flags, without their leading dash, whose token file has a mode that lets every user read it.
 	ReadableTokenFiles []string `json:"readable_token_files,omitempty"`
+	// Why the peer cannot offer its local token. It is absent if it can.
+	LocalTokenError string `json:"local_token_error,omitempty"`
+	// True if the peer has -admin-token-file.
+	AdminTokenFile bool `json:"admin_token_file,omitempty"`
+}
+
+// TokenLine is a line of a token file.
+type TokenLine struct {
+	Setting string `json:"setting"` // The flag that names the file, without its leading dash.
+	Line    int    `json:"line"`    // Number of the line, starting at 1.
+}
+
+// TokenName identifies a token from a token file without revealing it.
+type TokenName struct {
+	Fingerprint string `json:"fingerprint"` // The first four hexadecimal digits of the token's SHA-256 hash.
+	// The beginning of the comment on the token's line. It is absent if there is none, or if it may contain a token.
+	Comment string `json:"comment,omitempty"`
+}
+
+func (n TokenName) String() string {
+	if n.Comment == "" {
+		return n.Fingerprint
+	}
+	return n.Comment + " (" + n.Fingerprint + ")"
 }
 
 // FileError explains why a peer cannot reload a certificate, key or token file.

@@ -114,10 +114,14 @@ func redactSecurity(s api.Security) *api.Security {
 			}
 		}),
 		FileErrors: redactEach(s.FileErrors, redactError), SupersededFiles: redactEach(s.SupersededFiles, redactError),
+		DoubtfulTokens: redactEach(s.DoubtfulTokens, func(l api.TokenLine) api.TokenLine {
+			return api.TokenLine{Setting: l.Setting, Line: l.Line}
+		}),
 	}
 	if a := s.LocalAccess; a != nil {
 		public.LocalAccess = &api.LocalAccess{
 			LoopbackAdmin: a.LoopbackAdmin, Sandbox: a.Sandbox, ReadableTokenFiles: a.ReadableTokenFiles,
+			LocalTokenError: a.LocalTokenError, AdminTokenFile: a.AdminTokenFile,
 		}
 	}
 	return public

@@ -36,6 +36,20 @@ func TestLocalAccessGivesOnlyNotes(t *testing.T) {
 	}
 }
 
+func TestMissingLocalTokenIsAWarningUnlessAdminsHaveAnotherWay(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		access api.LocalAccess
+		level  api.Level
+	}{
+		{api.LocalAccess{LocalTokenError: "denied"}, api.LevelWarn},
+		{api.LocalAccess{LocalTokenError: "denied", AdminTokenFile: true}, api.LevelOK},
+	} {
+		change := func(p *api.PeerStatus) { p.Security.LocalAccess = &test.access }
+		wantOnlyFinding(t, "security", change, test.level, "c offers no local token: denied")
+	}
+}
+
 // wantOnlyFinding checks what a rule says about a healthy cluster after a change to its peer c.
 func wantOnlyFinding(t *testing.T, rule string, change func(*api.PeerStatus), level api.Level, what string) {
 	t.Helper()

@@ -1,6 +1,6 @@
 // Package localtoken gives the operators of a peer's host admin access without any setup.
 //
-// A peer generates an admin token at each start, and keeps it only in memory. It hands that token to root and to its
+// A peer generates admin tokens at each start, and keeps them only in memory. It hands one to root and one to its
 // own user through a Unix socket, because there the kernel identifies the client. The source address of an HTTP request
 // does not: a proxy or another user on the peer's host connects from loopback too.
 //
@@ -34,6 +34,8 @@ const maxGrantSize = 1 << 10
 type Grant struct {
 	Token string `json:"token"`
 	HTTPS bool   `json:"https"` // HTTPS is true if the token must not be sent in plain text.
+	// RootToken, if set, is what a Server gives to root as Token.
+	RootToken string `json:"-"`
 }
 
 // socketName returns the name of the socket for an HTTP listener.

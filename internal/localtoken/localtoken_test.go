@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"os"
+	"runtime"
 	"testing"
 	"time"
 )
@@ -66,6 +68,18 @@ func TestAnotherSocketCannotShadowThatOfTheDefaultAddress(t *testing.T) {
 	serve(t, loopback, Grant{Token: "other"})
 	if got, err := Fetch(t.Context(), loopback); got.Token != "real" {
 		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestRootGetsATokenOfItsOwn(t *testing.T) {
+	listening := listenTCP(t, "127.0.0.1:0")
+	serve(t, listening, Grant{Token: "user", RootToken: "root"})
+	want := Grant{Token: "user"}
+	if runtime.GOOS == "linux" && os.Geteuid() == 0 {
+		want.Token = "root"
+	}
+	if got, err := Fetch(t.Context(), listening); got != want {
+		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 }
 

@@ -1,6 +1,7 @@
 package localtoken
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net"
@@ -49,8 +50,11 @@ func (s *Server) serve() {
 func (s *Server) respond(conn *net.UnixConn) {
 	defer conn.Close()
 	var grant Grant
-	if isOperator(conn) {
+	if uid, isOperator := identify(conn); isOperator {
 		grant = s.grant
+		if uid == 0 {
+			grant.Token = cmp.Or(grant.RootToken, grant.Token)
+		}
 	}
 	_ = json.NewEncoder(conn).Encode(grant) // This fails only if the client has disconnected.
 }

@@ -19,21 +19,21 @@ func listen(path string) (*net.UnixListener, error) {
 	return net.ListenUnix("unix", &net.UnixAddr{Name: path})
 }
 
-// isOperator reports whether the client of conn is root or the user of this process.
-func isOperator(conn *net.UnixConn) bool {
+// identify returns the user of the client of conn, and whether that is root or the user of this process.
+func identify(conn *net.UnixConn) (uid int, isOperator bool) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
-		return false
+		return -1, false
 	}
 	var client *syscall.Ucred
 	_ = raw.Control(func(fd uintptr) { // If Control fails, client stays nil.
 		client, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
 	})
 	if err != nil || client == nil {
-		return false
+		return -1, false
 	}
 	uidMap, _ := os.ReadFile("/proc/self/uid_map") // Without it, some users may lack an ID.
-	return isOperatorUID(int(client.Uid), os.Geteuid(), string(uidMap))
+	return int(client.Uid), isOperatorUID(int(client.Uid), os.Geteuid(), string(uidMap))
 }
 
 func isOperatorUID(client, own int, uidMap string) bool {

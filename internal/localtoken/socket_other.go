@@ -15,5 +15,6 @@ func listen(path string) (*net.UnixListener, error) {
 	return net.ListenUnix("unix", &net.UnixAddr{Name: path})
 }
 
-// isOperator relies on the mode of the socket. With the daemon's umask, only its user and root can connect.
-func isOperator(*net.UnixConn) bool { return true }
+// identify relies on the mode of the socket. With the daemon's umask, only its user and root can connect, and both
+// count as its user.
+func identify(*net.UnixConn) (uid int, isOperator bool) { return os.Geteuid(), true }

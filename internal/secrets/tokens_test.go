@@ -17,7 +17,7 @@ func TestLineThatBeginsWithANumberSignIsAComment(t *testing.T) {
 	const token, comments = "0123456789#bcdef", "####################\n# for the équipe\r\n  #revoked-0123456789\n"
 	path := filepath.Join(t.TempDir(), "tokens")
 	secretstest.Replace(t, path, []byte(comments+token))
-	if got, err := secrets.ReadTokens(path); err != nil || len(got.Tokens) != 1 || string(got.Tokens[0]) != token {
+	if got, err := secrets.ReadTokens(path); err != nil || len(got.Tokens) != 1 || got.Tokens[0].Secret != token {
 		t.Errorf("ReadTokens() = %q, %v", got.Tokens, err)
 	}
 	if got, err := secrets.ReadClientToken(path); err != nil || got != token {
@@ -57,6 +57,55 @@ func TestTokenFileIsAnErrorUnlessAllLinesAreValid(t *testing.T) {
 		}
 		if strings.Contains(fmt.Sprint(err), token[1:]) {
 			t.Errorf("%s: the error reveals a line: %v", name, err)
+		}
+	}
+}
+
+// readTokens returns the content of a valid token file.
+func readTokens(t *testing.T, text string) secrets.TokenFile {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "tokens")
+	secretstest.Replace(t, path, []byte(text))
+	file, err := secrets.ReadTokens(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestLineWithUnusualPunctuationIsADoubtfulToken(t *testing.T) {
+	t.Parallel()
+	const token = "0123456789abcdef"
+	for line, isDoubtful := range map[string]bool{
+		token: false, "q83vEjRW+JCrze/SNFZ4kA==": false, "-eyJhbGci.eyJzdWIi.Sfl_Kx": false,
+		token + "," + token: true, token + ";" + token: true, `"` + token + `"`: true, "TOKEN=" + token: true,
+		"[billing-consumers]": true, "billing-consumers:": true,
+	} {
+		file := readTokens(t, strings.Repeat("-=", 10)+"\n"+line)
+		if len(file.Tokens) != 1 || file.Tokens[0].Secret != line {
+			t.Errorf("%s below a ruler: got the tokens %q", line, file.Tokens)
+		}
+		if got := fmt.Sprint(file.DoubtfulLines); (got == "[2]") != isDoubtful {
+			t.Errorf("%s: the doubtful lines are %s", line, got)
+		}
+	}
+}
+
+func TestTokenIsNamedByAFingerprintAndACommentWithoutSecrets(t *testing.T) {
+	t.Parallel()
+	const token, other = "0123456789abcdef", "another-token-of-this-file"
+	for comment, want := range map[string]string{
+		"":                                "",
+		"#billing-consumers":              "billing-consumers",
+		"##  équipe \t 2027\r":            "équipe 2027",
+		"# \xff":                          "?",
+		"# " + strings.Repeat("é", 50):    strings.Repeat("é", 40),
+		"# replaces " + other:             "",
+		"#3f9a1c0e5b7d2468aceb13579bdf02": "",
+	} {
+		got := readTokens(t, token+" "+comment+"\n"+other).Tokens[0]
+		if got.Fingerprint != "9f9f" || got.Comment != want {
+			t.Errorf("%q: got %q and %q, want 9f9f and %q", comment, got.Fingerprint, got.Comment, want)
 		}
 	}
 }

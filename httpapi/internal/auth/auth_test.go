@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/internal/secrets"
 )
 
 func TestKindWithoutTokensAdmitsNobody(t *testing.T) {
 	t.Parallel()
-	none := func() [][]byte { return nil }
+	none := func() []secrets.Token { return nil }
 	for _, tokens := range []auth.Tokens{{Lookup: none}, {Admin: none, Lookup: none, Write: none}} {
 		a := auth.New(auth.Config{Tokens: tokens})
 		for _, value := range []string{"", "Bearer ", "Bearer 0123456789abcdef"} {

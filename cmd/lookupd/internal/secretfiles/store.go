@@ -35,7 +35,7 @@ type Paths struct {
 // Store holds the content of the files. Each function returns the value that is in use, and is nil if its files are not
 // configured. Until files have been usable once, the value lets nobody in.
 type Store struct {
-	AdminTokens, LookupTokens, WriteTokens func() [][]byte
+	AdminTokens, LookupTokens, WriteTokens func() []secrets.Token
 	GossipKeys                             func() secrets.GossipKeys
 	Peer, HTTPS, NSQDClient                func() *secrets.Certificates
 
@@ -57,6 +57,8 @@ type State struct {
 	NeverLoaded bool
 	// WorldReadable is true for a token file whose mode lets every user read it. A key with that mode is unusable.
 	WorldReadable bool
+	// DoubtfulLines is secrets.TokenFile.DoubtfulLines.
+	DoubtfulLines []int
 
 	pending        error // pending is an error that the running peer can wait out.
 	usesWrongDates bool
@@ -83,6 +85,7 @@ type loader func(*slog.Logger) result
 type result struct {
 	err           error
 	worldReadable bool
+	doubtfulLines []int
 	// isPending marks an error that will end by itself, while the value in use stays valid.
 	isPending bool
 	// usesWrongDates is true if the files are in use although err says that their dates are wrong.
@@ -129,6 +132,7 @@ func (s *Store) add(load loader, failed string, files ...File) {
 	g := &group{load: load, failed: failed}
 	r := load(slog.New(slog.DiscardHandler))
 	state := State{Files: files, Err: r.err, WorldReadable: r.worldReadable, usesWrongDates: r.usesWrongDates}
+	state.DoubtfulLines = r.doubtfulLines
 	if r.err != nil {
 		g.failures = lastingFailures
 		state.NeverLoaded = !errors.Is(r.err, secrets.ErrDates)
@@ -163,6 +167,7 @@ func (s *Store) Poll(log *slog.Logger) {
 func (g *group) poll(log *slog.Logger) {
 	r, state := g.load(log), *g.state.Load()
 	state.WorldReadable, state.usesWrongDates, state.pending = r.worldReadable, r.usesWrongDates, nil
+	state.DoubtfulLines = r.doubtfulLines
 	if r.usesWrongDates {
 		state.NeverLoaded = false
 	}

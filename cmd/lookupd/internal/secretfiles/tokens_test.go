@@ -1,19 +1,26 @@
 package secretfiles_test
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/secretfiles"
+	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
 const tokenA, tokenB = "a-0123456789abcdef", "b-0123456789abcdef"
 
-func joined(tokens [][]byte) string { return string(bytes.Join(tokens, []byte(" "))) }
+func joined(tokens []secrets.Token) string {
+	var all []string
+	for _, token := range tokens {
+		all = append(all, token.Secret)
+	}
+	return strings.Join(all, " ")
+}
 
 // loadTokens uses one file for all three flags.
 func loadTokens(t *testing.T, text string) (f *fixture, path string) {
@@ -40,6 +47,11 @@ func TestWhichTokensOutliveAChangeOfTheFile(t *testing.T) {
 		"one with a label":        {tokenA + " billing\n" + tokenB, "", both, all},
 		"one cut off":             {tokenA + "\n" + tokenB[:8], "", both, all},
 		"a comment and a mistake": {"# tokens\nmistake", "", both, all},
+		"one removed, and a note": {"after the leak\n" + tokenB + "\nc" + tokenB[1:], "", tokenB, all},
+		"one in a comment":        {"oops # " + tokenA + "\n" + tokenB, "", tokenB, all},
+		"one shortened":           {tokenA + "\n" + tokenB[:8] + "\n", "", tokenA, all},
+		"cut off in the first":    {tokenA[:8], "", both, all},
+		"zeroed":                  {strings.Repeat("\x00", 40), "", both, all},
 		"garbled":                 {"mistake\n", "", both, all},
 		"deleted":                 {deleted, "", both, all},
 	} {
@@ -119,5 +131,32 @@ func TestTokenFileThatAllCanReadIsUsedAndReported(t *testing.T) {
 		if got := f.States()[0].WorldReadable; got != (mode == 0o644) {
 			t.Errorf("with mode %o, WorldReadable is %t", mode, got)
 		}
+	}
+}
+
+func TestDoubtfulLineIsATokenAndIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "tokens")
+	secretstest.Replace(t, path, []byte(tokenA))
+	f := load(t, secretfiles.Paths{LookupTokens: path})
+	secretstest.Replace(t, path, []byte(tokenA+"\nt="+tokenB))
+	f.poll(3)
+	f.wantError("")
+	f.wantLogged("-lookup-token-file=[2]", 1)
+	if got := f.States()[0].DoubtfulLines; !slices.Equal(got, []int{2}) {
+		t.Errorf("the doubtful lines are %v", got)
+	}
+	if got := joined(f.LookupTokens()); got != tokenA+" t="+tokenB {
+		t.Errorf("the tokens are %q", got)
+	}
+}
+
+func TestNewCommentCountsAtTheFirstRead(t *testing.T) {
+	t.Parallel()
+	f, path := loadTokens(t, tokenA+" # new")
+	secretstest.Replace(t, path, []byte(tokenA+" # old"))
+	f.poll(1)
+	if got := f.LookupTokens(); len(got) != 1 || got[0].Comment != "old" {
+		t.Errorf("the tokens are %q", got)
 	}
 }
