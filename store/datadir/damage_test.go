@@ -182,14 +182,18 @@ func TestLockedLogIsNotDamaged(t *testing.T) {
 	}
 }
 
-func TestCheckThatMayNotRun(t *testing.T) {
+// A first start needs no child process, so a sandbox that cannot start one must not fail the second.
+func TestLogIsCheckedEvenIfNoChildProcessMayRun(t *testing.T) {
 	d, _ := usedDir(t)
 	program, err := os.Executable()
 	must(t, err)
 	must(t, os.Chmod(program, 0o600))
 	defer os.Chmod(program, 0o700)
-	if _, err := reopen(t, d); err == nil || refused(err) || !strings.Contains(err.Error(), program) {
-		t.Errorf("got %v", err)
+	_, err = reopen(t, d)
+	must(t, err)
+	flip(t, d.Path("raft", "raft.db"), "long long")
+	if _, err := reopen(t, d); !errors.Is(err, store.ErrDamaged) {
+		t.Errorf("with a damaged entry: %v", err)
 	}
 }
 

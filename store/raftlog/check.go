@@ -60,12 +60,14 @@ func (c Contents) Empty() bool {
 	return c.Last.Index == 0 && c.Stable.Term == 0 && c.Stable.VoteTerm == 0
 }
 
-// Check reads the whole log in a child process, which runs this program again, and
-// changes nothing. Its error wraps store.ErrDamaged if the log cannot be used.
+// Check reads the whole log, and changes nothing. Its error wraps store.ErrDamaged if the log cannot be used.
+//
+// Damage can crash the reader, so that is a child process which runs this program again. In a sandbox that cannot start
+// one, Check reads the log itself: a restart must need nothing that the first start could do without.
 func Check(path string) (c Contents, err error) {
 	program, err := os.Executable()
 	if err != nil {
-		return c, err
+		return checkInProcess(path)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
@@ -78,7 +80,10 @@ func Check(path string) (c Contents, err error) {
 	if _, err := check.StdinPipe(); err != nil {
 		return c, err
 	}
-	if err := check.Run(); err == nil {
+	if check.Start() != nil {
+		return checkInProcess(path)
+	}
+	if err := check.Wait(); err == nil {
 		return c, json.Unmarshal(result.Bytes(), &c)
 	} else if ctx.Err() != nil {
 		return c, fmt.Errorf("%w: checking the log takes more than %s", ErrDiskHung, checkTimeout)
@@ -87,6 +92,25 @@ func Check(path string) (c Contents, err error) {
 	} else {
 		return c, fmt.Errorf("%w: %.500s", store.ErrDamaged, found[1]) // bbolt prints whole pages
 	}
+}
+
+func checkInProcess(path string) (c Contents, err error) {
+	err = guarded(func() (err error) {
+		c, err = readContents(path)
+		return err
+	})
+	if err == nil || errors.Is(err, store.ErrDamaged) {
+		return c, err
+	}
+	if isMachineError(err) {
+		return c, fmt.Errorf("check the log: %v", err) //nolint:errorlint // With %w, the directory would be blamed.
+	}
+	return c, fmt.Errorf("%w: %w", store.ErrDamaged, err)
+}
+
+// isMachineError reports whether err says nothing about the content of the log.
+func isMachineError(err error) bool {
+	return errors.As(err, new(syscall.Errno)) || errors.Is(err, bbolterrors.ErrTimeout)
 }
 
 // CheckIfAsked ends the process if Check of another process started it. It must come
@@ -104,8 +128,8 @@ func CheckIfAsked() {
 	if err == nil {
 		err = json.NewEncoder(os.Stdout).Encode(c)
 	}
-	if errno := syscall.Errno(0); errors.As(err, &errno) || errors.Is(err, bbolterrors.ErrTimeout) {
-		fmt.Fprintln(os.Stderr, err) // of the machine, not the file
+	if isMachineError(err) {
+		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	if err != nil {
