@@ -12,7 +12,6 @@ import (
 	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
-	"github.com/lookupd/lookupd/store/datadir"
 )
 
 // TestPeersFile: raft's own way to recover leads to ours. A start refuses and
@@ -32,17 +31,9 @@ func TestPeersFile(t *testing.T) {
 		}
 		alone := fmt.Sprintf(`[{"id": %q, "address": "10.0.0.1:4162"}]`, id)
 		write(alone)
-		dir, err := datadir.Open(p.path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg := p.cfg
-		cfg.Dir = dir
-		if err := newNode(t, cfg).Open(); !errors.Is(err, offline.ErrPeersFile) || !errors.Is(err, store.ErrRefused) {
-			t.Errorf("a start: %v", err)
-		}
-		if err := dir.Close(); err != nil {
-			t.Fatal(err)
+		err := offline.RefusePeersFile(p.path)
+		if !errors.Is(err, offline.ErrPeersFile) || !errors.Is(err, store.ErrRefused) {
+			t.Errorf("the check of a start: %v", err)
 		}
 
 		for name, test := range map[string]struct{ text, want string }{

@@ -14,6 +14,8 @@ var (
 	ErrRefused = errors.New("data directory refused")
 	// ErrDamaged: what is on disk is not what was written.
 	ErrDamaged = errors.New("data is damaged")
+	// ErrLogDeleted means that only the running process still has the Raft log.
+	ErrLogDeleted = errors.New("the raft log has been deleted or replaced, so a restart loses this peer's data")
 	// ErrDiskLow: what was to be written does not fit on the disk, or would fill it.
 	ErrDiskLow = errors.New("too little free disk space")
 	// ErrNewerFormat is an ErrRefused.

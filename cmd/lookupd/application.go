@@ -11,6 +11,8 @@ import (
 	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/status"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
 // application is what lookupd runs on top of its node: the status and the duties.
@@ -48,4 +50,14 @@ func (a application) Run(ctx context.Context) {
 type reportingNode struct {
 	*cluster.Node
 	*status.Reporter
+	dir *datadir.Dir
+}
+
+// Propose refuses an HTTP client's change while a restart would lose it. The peer keeps serving reads and backups,
+// because it may have the last copy. It also keeps registering nsqds, which repeat their names after every restart.
+func (n reportingNode) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
+	if err := n.dir.CheckMayWrite(); err != nil {
+		return nil, 0, err
+	}
+	return n.Node.Propose(ctx, commands...)
 }

@@ -21,27 +21,22 @@ func (d *daemon) checkDisk() {
 	switch confirmed := d.data.observe(found); {
 	case errors.Is(confirmed, datadir.ErrReplaced) && !d.stopping.Load():
 		d.onFatal(confirmed)
-	case errors.Is(confirmed, datadir.ErrSnapshotDeleted):
+	case errors.Is(confirmed, datadir.ErrSnapshotChanged):
 		d.node.RequestSnapshot()
 	}
-	d.data.observePermissions(d.dir.CheckPermissions())
-	var (
-		size    int64
-		applied uint64
-	)
+	var size int64
 	err := d.node.View(func(v *store.View) error {
 		size = v.FileSize()
-		applied, _ = v.Applied()
 		return nil
 	})
 	if err != nil { // View fails only during shutdown.
 		return
 	}
 	d.pressure.measureDisk(size)
-	if errors.Is(found, datadir.ErrLogDeleted) || errors.Is(found, datadir.ErrSnapshotDeleted) {
+	if errors.Is(found, store.ErrLogDeleted) || errors.Is(found, datadir.ErrSnapshotChanged) {
 		d.pressure.diskProblem.Store(nil) // Neither free space nor rejecting new names brings the files back.
 	} else {
-		d.pressure.checkSnapshot(d.dir, size, applied)
+		d.pressure.checkSnapshot(d.dir, size, d.rehearsal.PreflightErr())
 	}
 }
 
@@ -49,8 +44,7 @@ func (d *daemon) checkDisk() {
 type dataWatch struct {
 	log      *slog.Logger
 	dataPath string
-	// These hold strings: the confirmed problem, and what is wrong with the permissions.
-	problem, permissions atomic.Value
+	problem  atomic.Value // problem holds the confirmed problem as a string.
 
 	// Only observe uses these.
 	latest  string
@@ -63,25 +57,11 @@ func (w *dataWatch) Problem() string {
 	return problem
 }
 
-// PermissionProblem says why a restart could not open the intact directory, or returns "".
-func (w *dataWatch) PermissionProblem() string {
-	problem, _ := w.permissions.Load().(string)
-	return problem
-}
-
-func (w *dataWatch) observePermissions(err error) {
-	if err == nil {
-		w.permissions.Store("")
-	} else {
-		w.permissions.Store(err.Error())
-	}
-}
-
 // observe takes the result of a check, and returns it if it is confirmed.
 func (w *dataWatch) observe(err error) error {
 	switch {
 	case errors.Is(err, datadir.ErrUnknown):
-		w.log.Debug("the state of the data directory is not known", "err", err)
+		w.log.Debug("the state of the data directory is not known", "err", err) // The rehearsal fails too.
 		return nil
 	case err == nil:
 		if w.Problem() != "" {
@@ -108,7 +88,7 @@ func (w *dataWatch) observe(err error) error {
 func dataAdvice(err error) string {
 	const backup = "save a backup now with 'lookupctl snapshot save FILE'. "
 	switch {
-	case errors.Is(err, datadir.ErrLogDeleted):
+	case errors.Is(err, store.ErrLogDeleted):
 		return backup + "If the log was only moved, move it back. Otherwise stop this peer, run 'lookupctl reset " +
 			"DIR' if any files are left, and start it with -join=<other peers>. It gets its data back from a quorum " +
 			"of intact peers. Without one, stop and reset all peers before you start any, " +
@@ -118,8 +98,10 @@ func dataAdvice(err error) string {
 			"To keep the new DIR instead, stop this peer and copy the files of its directory there"
 	case errors.Is(err, datadir.ErrIdentityChanged):
 		return "delete node.json in DIR while this peer runs, and it writes its own again"
-	case errors.Is(err, datadir.ErrSnapshotDeleted):
-		return "wait until this peer has written a new snapshot, and keep other programs from deleting files in DIR"
+	case errors.Is(err, datadir.ErrSnapshotAdded):
+		return "move that snapshot out of DIR. To restore a backup, run 'lookupctl snapshot restore FILE'"
+	case errors.Is(err, datadir.ErrSnapshotChanged):
+		return "wait until this peer has written a new snapshot, and keep other programs from changing files in DIR"
 	}
 	return backup + "Then make DIR writable for lookupd"
 }

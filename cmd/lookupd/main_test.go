@@ -194,8 +194,8 @@ func TestHelpListsEachFlagOnce(t *testing.T) {
 		}
 	}
 	slices.Sort(all)
-	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 52 {
-		t.Errorf("-help-all shows %d flags of %d, at most 52: %v", len(got), len(all), got)
+	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 53 {
+		t.Errorf("-help-all shows %d flags of %d, at most 53: %v", len(got), len(all), got)
 	}
 	if common := listed("-help"); len(common) > 28 || !slices.Contains(common, "join") ||
 		slices.Contains(common, "min-free-disk") {

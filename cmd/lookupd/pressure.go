@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"log/slog"
 	"math"
 	"os"
@@ -40,8 +41,7 @@ type pressure struct {
 	memoryHigh atomic.Bool   // New connections must be refused.
 	diskLow    atomic.Bool   // Less than minFreeDisk is free.
 
-	diskProblem  atomic.Pointer[string] // Why the next snapshot would fail although bytes are free, or nil.
-	checkedIndex uint64                 // Only checkSnapshot uses this.
+	diskProblem atomic.Pointer[string] // Why the next snapshot would fail although bytes are free, or nil.
 }
 
 // hasExplicitMemoryLimit reports whether the operator has chosen a limit, or "off". Only such a limit causes refusals.
@@ -147,15 +147,17 @@ func (p *pressure) measureDisk(stateSize int64) {
 	}
 }
 
-// checkSnapshot looks for reasons, other than free bytes, for which the next snapshot would fail. applied is the log
-// index of the state.
-func (p *pressure) checkSnapshot(dir *datadir.Dir, stateSize int64, applied uint64) {
+// checkSnapshot looks for reasons, other than free bytes, for which the next snapshot would fail. preflight is the
+// result of the latest rehearsal, which includes a test write.
+func (p *pressure) checkSnapshot(dir *datadir.Dir, stateSize int64, preflight error) {
 	if p.minFreeDisk.For(stateSize) == 0 { // The operator has turned the disk check off.
 		return
 	}
 	failing := p.diskProblem.Load() != nil
-	err := dir.CheckSnapshot(stateSize, failing || applied != p.checkedIndex) // An idle peer writes nothing.
-	p.checkedIndex = applied
+	err := dir.CheckSnapshot(stateSize)
+	if errors.Is(preflight, datadir.ErrWriteFailed) && !datadir.IsDiskFull(preflight) {
+		err = preflight
+	}
 	switch {
 	case err != nil:
 		p.diskProblem.Store(new(datadir.Unpin(err.Error(), p.dataPath)))

@@ -35,6 +35,12 @@ type testCluster struct {
 func runCluster(t *testing.T, size int, test func(*testing.T, *testCluster), flags ...string) {
 	t.Helper()
 	t.Parallel()
+	runClusterAlone(t, size, test, flags...)
+}
+
+// runClusterAlone is like runCluster, for a test that changes the whole process and so cannot be parallel.
+func runClusterAlone(t *testing.T, size int, test func(*testing.T, *testCluster), flags ...string) {
+	t.Helper()
 	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
 		overdue := time.AfterFunc(maxTestTime, func() { panic(t.Name() + " waits for something that does not happen") })
 		t.Cleanup(func() { overdue.Stop() })

@@ -18,6 +18,7 @@ const (
 	CodeConnectionClosed      = "CONNECTION_CLOSED"
 	CodeCrossSiteRequest      = "CROSS_SITE_REQUEST"
 	CodeDiskLow               = "DISK_LOW"
+	CodeLogDeleted            = "LOG_DELETED"
 	CodeForbidden             = "FORBIDDEN"
 	CodeInternalError         = "INTERNAL_ERROR"
 	CodeInvalidAddress        = "INVALID_ADDRESS"

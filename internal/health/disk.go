@@ -59,7 +59,7 @@ func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
 		report(api.Finding{
 			Level:  api.LevelCrit,
 			What:   fmt.Sprintf("the data directory of %s is not intact: %s", p.Name, p.DataProblem),
-			Impact: "it still serves, but a restart or a crash may lose its data",
+			Impact: "it still serves lookups, but a restart or a crash may lose its data",
 			Next: "keep it running, and save a backup now with 'lookupctl snapshot save FILE'. " +
 				"Its log says how to repair the directory",
 			Runbook: "FileUnusable",

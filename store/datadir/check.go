@@ -1,72 +1,182 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lookupd/lookupd/store/raftlog"
 )
 
-const (
-	// minFreeInodes covers the files of a snapshot, and of the state that is restored from it.
-	minFreeInodes = 16
-	// snapshotFailureTTL is longer than the time between two attempts to take a snapshot.
-	snapshotFailureTTL = 2 * time.Minute
-)
-
-// snapshotFailure is a snapshot that has exceeded a limit which cannot be queried.
-type snapshotFailure struct {
-	err error
-	at  time.Time
-}
-
-// noteSnapshotError remembers err if it says that a quota or a maximum file size is exceeded.
-func (d *Dir) noteSnapshotError(err error) {
-	for _, limit := range []error{syscall.EDQUOT, syscall.EFBIG} {
-		if errors.Is(err, limit) {
-			d.snapshotFailure.Store(&snapshotFailure{limit, time.Now()})
-		}
+// Check returns the error with which a start would refuse the data directory at path, as far as the identity and the
+// types and permissions of the files show. It changes nothing, and a peer may be running there. CheckWrite and
+// CheckContents do the parts that cost more.
+//
+// A start calls Check too, so it must not refuse what the rest of a start could work with.
+func Check(path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
 	}
+	d := &Dir{path: path}
+	if err := d.checkDirectory(); err != nil {
+		return ignoreMissing(err)
+	}
+	id, _, err := d.LoadIdentity()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(
+		dirError(path, checkWritable(path)), d.checkFile(lockFile), d.checkFile(identityFile+tempSuffix),
+		d.checkSubdir(raftDir), d.checkFile(raftDir, logFile), d.checkLogExists(id),
+		d.checkSubdir(raftDir, snapshotsDir), d.checkSnapshotsMovable(), d.checkRemovable(stateDir),
+	)
 }
 
-// cause returns the error of the system call without its path.
-func cause(err error) error {
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return errno
+// CheckContents reads the whole log of a peer that does not run, and returns the error of a start if that does not fit
+// the identity and the snapshots. It changes nothing.
+func CheckContents(path string) error {
+	d := &Dir{path: path}
+	id, _, err := d.LoadIdentity()
+	if err != nil {
+		return err
+	}
+	log, err := d.checkLog()
+	if err != nil && !errors.Is(err, errTornLog) {
+		return err
+	}
+	snapshots, _, err := d.readSnapshots()
+	if ignoreMissing(err) != nil {
+		return dirError(path, err)
+	}
+	var newest raftlog.Position
+	if len(snapshots) > 0 {
+		newest = raftlog.Position{Term: snapshots[0].Term, Index: snapshots[0].Index}
+	}
+	return dirError(path, checkLogOf(id, log, newest))
+}
+
+// CheckUnlocked returns ErrLocked if a process still uses the data directory at path after wait.
+func CheckUnlocked(path string, wait time.Duration) error {
+	file, err := lock(filepath.Join(path, lockFile), os.O_RDONLY|syscall.O_NONBLOCK, syscall.LOCK_SH, wait)
+	switch {
+	case err == nil:
+		return file.Close()
+	case errors.Is(err, ErrLocked):
+		return dirError(path, err)
+	}
+	return nil // Check reports a lock file that cannot be opened.
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
 	return err
 }
 
-// CheckSnapshot returns why a snapshot of the given size could not be written, or nil if it knows of no reason. It
-// does not look at free bytes, which FreeDisk reports.
-//
-// Querying a quota takes privileges. With probe, CheckSnapshot writes one block to detect a quota that is used up. A
-// quota that is merely too small shows only once a snapshot has failed.
-func (d *Dir) CheckSnapshot(size int64, probe bool) error {
-	path, pinned := d.named(raftDir, snapshotsDir), d.Path(raftDir, snapshotsDir)
-	if err := unix.Access(pinned, unix.W_OK|unix.X_OK); err != nil {
-		return fmt.Errorf("%s is not writable: %w", path, err)
+// checkDirectory refuses what lookupd must not use at all, not even to reset it.
+func (d *Dir) checkDirectory() error {
+	info, err := os.Stat(d.path)
+	switch {
+	case err != nil:
+		return dirError(d.path, err)
+	case !info.IsDir():
+		return fmt.Errorf("%s: %w", d.path, ErrNotDirectory)
+	case info.Mode()&0o002 != 0:
+		return fmt.Errorf("%s: %w (mode %04o; chmod 0700 would do)", d.path, ErrOpenToOthers, info.Mode().Perm())
 	}
-	var stat unix.Statfs_t
-	// A file system without a fixed number of inodes reports a total of 0.
-	if unix.Statfs(pinned, &stat) == nil && stat.Files > 0 && stat.Ffree < minFreeInodes {
-		return fmt.Errorf("the file system of %s has only %d free inodes", path, stat.Ffree)
+	return d.refuseForeignFiles()
+}
+
+// checkWritable returns an error unless this process can list a directory and create files in it. Asking is cheap, but
+// can overlook an ACL on an old kernel, so a refusal counts only if the real operations fail too.
+func checkWritable(dir string) error {
+	if unix.Faccessat(unix.AT_FDCWD, dir, unix.R_OK|unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil {
+		return nil
 	}
-	var limit unix.Rlimit
-	if needed := uint64(size) + spareDisk; unix.Getrlimit(unix.RLIMIT_FSIZE, &limit) == nil && limit.Cur < needed {
-		return fmt.Errorf("the file size limit (ulimit -f) is %d bytes, but %d are needed", limit.Cur, needed)
+	if _, err := os.ReadDir(dir); err != nil {
+		return cause(err)
 	}
-	if failure := d.snapshotFailure.Load(); failure != nil && time.Since(failure.at) < snapshotFailureTTL {
-		return fmt.Errorf("the latest snapshot in %s has failed: %w", path, failure.err)
+	file, err := createProbe(dir)
+	if err != nil {
+		return cause(err)
 	}
-	if probe && d.checkMayWrite() == nil {
-		// Other errors prove nothing. For example, not every file system supports unnamed files.
-		if err := writeUnnamed(pinned); errors.Is(err, syscall.EDQUOT) || errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("%s is not writable: %w", path, cause(err))
+	return file.Close()
+}
+
+// checkFile opens a file for writing as a start does, if it exists.
+func (d *Dir) checkFile(elem ...string) error {
+	file, err := openFile(d.Path(elem...), os.O_RDWR, 0)
+	if err == nil {
+		err = file.Close()
+	}
+	return dirError(d.named(elem...), ignoreMissing(err))
+}
+
+// checkSubdir refuses anything but a writable directory, if it exists.
+func (d *Dir) checkSubdir(elem ...string) error {
+	path := d.named(elem...)
+	info, err := os.Lstat(d.Path(elem...))
+	switch {
+	case err != nil:
+		return dirError(path, ignoreMissing(err))
+	case info.Mode()&fs.ModeSymlink != 0:
+		return fmt.Errorf("%s: %w", path, ErrSymlink)
+	case !info.IsDir():
+		return fmt.Errorf("%s: %w", path, ErrNotDirectory)
+	}
+	return dirError(path, checkWritable(d.Path(elem...)))
+}
+
+// checkLogExists returns ErrLogMissing if raft has run under id, and its log is missing or empty.
+func (d *Dir) checkLogExists(id Identity) error {
+	info, err := os.Lstat(d.Path(raftDir, logFile))
+	isMissing := errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
+	if isMissing && id.Epoch > 0 {
+		return dirError(d.named(raftDir, logFile), ErrLogMissing)
+	}
+	return nil
+}
+
+// checkSnapshotsMovable covers the snapshots that a start deletes or moves aside: those that are unfinished, and those
+// that it cannot read.
+func (d *Dir) checkSnapshotsMovable() error {
+	finished, unfinished, _ := d.snapshotDirs() // checkSubdir reports the errors.
+	for _, name := range unfinished {
+		if err := d.checkRemovable(raftDir, snapshotsDir, name); err != nil {
+			return err
+		}
+	}
+	for _, name := range finished {
+		if err := d.checkRemovable(raftDir, snapshotsDir, name); err != nil {
+			if _, unreadable := d.readMeta(name); unreadable != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// checkRemovable returns an error for a directory whose files this process cannot delete.
+func (d *Dir) checkRemovable(elem ...string) error {
+	path := d.Path(elem...)
+	info, err := os.Lstat(path)
+	if err != nil || !info.IsDir() {
+		return nil
+	}
+	if err = checkWritable(path); ignoreMissing(err) == nil {
+		return nil
+	}
+	if entries, unreadable := os.ReadDir(path); unreadable == nil && len(entries) == 0 {
+		return nil
+	}
+	return dirError(d.named(elem...), err)
 }

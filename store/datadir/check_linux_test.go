@@ -2,6 +2,7 @@ package datadir_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store/datadir"
+	"github.com/lookupd/lookupd/store/raftlog"
 )
 
 func takeSnapshot(snapshots *datadir.Snapshots, size int) error {
@@ -60,16 +62,16 @@ func TestCheckSnapshotPredictsFailures(t *testing.T) {
 			d := openDir(t, path)
 			snapshots, err := d.OpenSnapshots(hclog.NewNullLogger())
 			must(t, err)
-			must(t, d.CheckSnapshot(size, true))
+			must(t, d.CheckSnapshot(size))
 
 			undo := obstruct(t, d)
-			predicted, actual := d.CheckSnapshot(size, false), takeSnapshot(snapshots, size)
+			predicted, actual := d.CheckSnapshot(size), takeSnapshot(snapshots, size)
 			undo()
 			if predicted == nil || !strings.Contains(predicted.Error(), want) || actual == nil {
 				t.Errorf("CheckSnapshot() = %v, and the snapshot ends with %v", predicted, actual)
 			}
 			must(t, takeSnapshot(snapshots, size))
-			must(t, d.CheckSnapshot(size, true))
+			must(t, d.CheckSnapshot(size))
 		})
 	}
 }
@@ -82,22 +84,68 @@ func TestCheckSnapshotReportsALimitUntilASnapshotSucceeds(t *testing.T) {
 	undo := testutil.LimitFileSize(t, 1<<20)
 	failed := takeSnapshot(snapshots, 2<<20)
 	undo()
-	if err := d.CheckSnapshot(0, true); !errors.Is(err, syscall.EFBIG) {
+	if err := d.CheckSnapshot(0); !errors.Is(err, syscall.EFBIG) {
 		t.Errorf("CheckSnapshot() = %v after a snapshot that ended with %v", err, failed)
 	}
 	must(t, takeSnapshot(snapshots, 2<<20))
-	must(t, d.CheckSnapshot(0, true))
+	must(t, d.CheckSnapshot(0))
 }
 
 // A quota fails the write as a full disk does.
 func TestProbeNeedsABlockAndLeavesNothing(t *testing.T) {
 	path := smallDisk(t)
-	must(t, datadir.WriteUnnamed(path))
+	must(t, datadir.CheckWrite(path+"/not/created/yet"))
 	if left, err := os.ReadDir(path); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 	fillDisk(t, create(t, path+"/ballast"))
-	if err := datadir.WriteUnnamed(path); !errors.Is(err, syscall.ENOSPC) {
+	if err := datadir.CheckWrite(path); !datadir.IsDiskFull(err) {
 		t.Errorf("on a full disk: %v", err)
 	}
+}
+
+// Check must refuse exactly what a start cannot work with: the start calls it, and a running peer relies on it.
+func TestCheckAgreesWithAStartAboutPermissions(t *testing.T) {
+	for _, file := range []string{
+		"LOCK", "node.json", "node.json.tmp", "peers.json", "raft", "raft/raft.db", "raft/snapshots",
+		"raft/snapshots/1-1-1", "raft/snapshots/1-1-2.tmp", "state", "another program's",
+	} {
+		for _, mode := range []os.FileMode{0, 0o500} {
+			t.Run(fmt.Sprint(file, " ", mode), func(t *testing.T) {
+				path := t.TempDir() + "/data"
+				d := openDir(t, path)
+				_, log := mustStart(t, d)
+				fill(t, log, 1, 1, 3)
+				must(t, log.SetUint64([]byte("CurrentTerm"), 1))
+				must(t, errors.Join(d.SaveAddresses(nil), log.Close(), d.Close()))
+				for _, name := range []string{
+					"node.json.tmp", "raft/snapshots/1-1-1/meta.json", "raft/snapshots/1-1-2.tmp/meta.json",
+					"state/state.db", "another program's/file",
+				} {
+					create(t, path+"/"+name)
+				}
+				must(t, os.Chmod(path+"/"+file, mode))
+				t.Cleanup(func() { _ = os.Chmod(path+"/"+file, 0o700) }) // The start may have removed it.
+				dropCapabilities(t)
+				checked, started := datadir.Check(path), tryStart(path)
+				if (checked == nil) != (started == nil) {
+					t.Errorf("Check returns %v, and a start %v", checked, started)
+				}
+			})
+		}
+	}
+}
+
+func tryStart(path string) error {
+	d, err := datadir.Open(path)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	_, log, _, err := start(d, raftlog.Config{OnFatal: func(error) {}})
+	if err != nil {
+		return err
+	}
+	_, err = d.MakeState()
+	return errors.Join(err, log.Close())
 }

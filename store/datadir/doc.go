@@ -14,6 +14,7 @@
 //
 // A start goes through it in this order:
 //
+//	       Check, CheckWrite  change nothing, so a running peer calls them too
 //	dir := Open               locks the directory
 //	id  := dir.LoadIdentity   or NewIdentity for a new peer
 //	log := dir.OpenLog        checks every page and every entry

@@ -16,8 +16,5 @@ func Record(data json.RawMessage) ([]byte, error) {
 	return json.Marshal(record{recordFormat, raftlog.Checksum(data), data})
 }
 
-// WriteUnnamed is the probe of CheckSnapshot.
-var WriteUnnamed = writeUnnamed
-
 // Named returns the path by which the directory was opened.
 func (d *Dir) Named() string { return d.named() }

@@ -26,7 +26,7 @@ func putFile(t *testing.T, dir, name, text string) (path string) {
 func TestFirstStartAndResetRefuseToReplaceForeignFiles(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{
-		"state", "state/orders/index", "peers.json", "write-test", "raft/raft.db", "raft/snapshots/2-9-1.tmp/state.bin",
+		"state", "state/orders/index", "peers.json", "raft/raft.db", "raft/snapshots/2-9-1.tmp/state.bin",
 	} {
 		dir := t.TempDir()
 		path := putFile(t, dir, name, "precious")

@@ -7,15 +7,12 @@ import (
 	"log/slog"
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lookupd/lookupd/store"
 )
 
-// Maintain returns these errors. After each of these, a restart would not open the data that the peer has now.
+// Maintain returns these errors, and store.ErrLogDeleted. After each, a restart would not open the data that the peer
+// has now.
 var (
-	// ErrLogDeleted means that only the running process still has the log.
-	ErrLogDeleted = errors.New("the raft log has been deleted or replaced, so a restart loses this peer's data")
 	// ErrDisplaced means that the directory is intact, but that its name leads elsewhere.
 	ErrDisplaced = errors.New("the data directory has been moved, unmounted or hidden by a mount, " +
 		"so a restart would not find this peer's data")
@@ -23,8 +20,10 @@ var (
 	ErrReplaced = errors.New("the data directory has been replaced by one with other data")
 	// ErrIdentityChanged means that somebody else has written the identity file.
 	ErrIdentityChanged = errors.New("the peer's identity has been overwritten, so a restart may fail")
-	// ErrSnapshotDeleted lasts until the next snapshot.
-	ErrSnapshotDeleted = errors.New("the latest snapshot has been deleted, so a restart may fail")
+	// ErrSnapshotChanged lasts until the next snapshot.
+	ErrSnapshotChanged = errors.New("the latest snapshot has been deleted or changed, so a restart may fail")
+	// ErrSnapshotAdded means that a restart would prefer a snapshot that this peer has not written.
+	ErrSnapshotAdded = errors.New("this snapshot is not the peer's own, so a restart may fail")
 )
 
 // ErrUnknown means that Maintain could not examine the directory, which proves nothing about it.
@@ -45,30 +44,19 @@ func (d *Dir) Maintain(log *slog.Logger) error {
 	if err := d.maintainIdentity(log); err != nil {
 		return err
 	}
-	if latest := d.latestSnapshot.Load(); latest != nil {
-		for _, name := range []string{metaFile, contentFile} {
-			if _, err := os.Lstat(d.Path(raftDir, snapshotsDir, *latest, name)); errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("%s: %w", d.named(raftDir, snapshotsDir, *latest), ErrSnapshotDeleted)
-			}
-		}
+	if log := d.log.Load(); log != nil {
+		log.Recheck()
 	}
-	return nil
+	return d.checkSnapshots()
 }
 
-// CheckPermissions returns why the permissions of the directory or its parents would keep a restart from opening it.
-// The running peer does not depend on those.
-func (d *Dir) CheckPermissions() error {
-	if err := unix.Access(d.path, unix.R_OK|unix.W_OK|unix.X_OK); errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("the data directory %s is not accessible: %w", d.path, err)
-	}
-	info, err := os.Stat(d.path)
-	if err != nil {
-		return nil // Maintain reports a directory that is missing.
-	}
-	return checkMode(d.path, info)
+// IsAt reports whether path leads to this directory.
+func (d *Dir) IsAt(path string) bool {
+	same, _ := leadsTo(path, func() (os.FileInfo, error) { return os.Stat(d.Path()) })
+	return same
 }
 
-// checkLogInPlace returns ErrLogDeleted if the directory no longer contains the open log.
+// checkLogInPlace returns store.ErrLogDeleted if the directory no longer contains the open log.
 func (d *Dir) checkLogInPlace() error {
 	log := d.log.Load()
 	if log == nil {
@@ -78,15 +66,15 @@ func (d *Dir) checkLogInPlace() error {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrUnknown, err)
 	case !same:
-		return fmt.Errorf("%s: %w", d.named(raftDir, logFile), ErrLogDeleted)
+		return fmt.Errorf("%s: %w", d.named(raftDir, logFile), store.ErrLogDeleted)
 	}
 	return nil
 }
 
-// checkMayWrite forbids writes while the log is deleted. The pin does not help then, because somebody may be copying
-// other data into the same directory.
-func (d *Dir) checkMayWrite() error {
-	if err := d.checkLogInPlace(); errors.Is(err, ErrLogDeleted) {
+// CheckMayWrite returns store.ErrLogDeleted while a restart would lose whatever the peer writes. The peer then writes no file
+// by name: the pin does not help, because somebody may be copying other data into the same directory.
+func (d *Dir) CheckMayWrite() error {
+	if err := d.checkLogInPlace(); errors.Is(err, store.ErrLogDeleted) {
 		return err
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
@@ -101,7 +102,7 @@ func TestNothingIsWrittenBesideALogThatHasReplacedThePeers(t *testing.T) {
 	_, transport := raft.NewInmemTransport("")
 	_, err = snapshots.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, transport)
 	for _, err := range []error{err, d.SaveIdentity(id), d.Maintain(discard)} {
-		if !errors.Is(err, datadir.ErrLogDeleted) {
+		if !errors.Is(err, store.ErrLogDeleted) {
 			t.Errorf("got %v", err)
 		}
 	}
@@ -121,10 +122,10 @@ func TestMaintain(t *testing.T) {
 		"cp data/node.json new; mv new data/node.json": nil,
 		"rm -r data/node.json data/state data/LOCK":    nil,
 		"rm link; ln -s link link":                     datadir.ErrUnknown,
-		"rm data/raft/raft.db":                         datadir.ErrLogDeleted,
-		"rm -r data":                                   datadir.ErrLogDeleted,
-		"rm -r data; mv other data":                    datadir.ErrLogDeleted,
-		"rm -r data/raft/snapshots":                    datadir.ErrSnapshotDeleted,
+		"rm data/raft/raft.db":                         store.ErrLogDeleted,
+		"rm -r data":                                   store.ErrLogDeleted,
+		"rm -r data; mv other data":                    store.ErrLogDeleted,
+		"rm -r data/raft/snapshots":                    datadir.ErrSnapshotChanged,
 		"cp other/node.json data":                      datadir.ErrIdentityChanged,
 		"mv data away":                                 datadir.ErrDisplaced,
 		"mv data away; mkdir data":                     datadir.ErrDisplaced,

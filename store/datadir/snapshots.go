@@ -47,9 +47,11 @@ type Snapshots struct {
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, transport raft.Transport,
 ) (raft.SnapshotSink, error) {
-	if err := cmp.Or(s.dir.checkMayWrite(), Room(s.dir.Path(), 0)); err != nil {
+	if err := cmp.Or(s.dir.CheckMayWrite(), Room(s.dir.Path(), 0)); err != nil {
 		return nil, err
 	}
+	end := raftlog.Position{Term: term, Index: index}
+	s.dir.snapshots.extendTo(end)
 	sink, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, transport)
 	if err != nil {
 		s.dir.noteSnapshotError(err)
@@ -60,7 +62,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &snapshotSink{sink, s.dir, s.Stored, raftlog.Position{Term: term, Index: index}, at, content}, nil
+	return &snapshotSink{sink, s.dir, s.Stored, end, at, content}, nil
 }
 
 // snapshotSink adds the checksum, and removes what cannot be finished. Raft leaves it on a
@@ -84,7 +86,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 // snapshot is used without one.
 func (s *snapshotSink) Close() (err error) {
 	defer func() { s.dir.noteSnapshotError(err) }()
-	if err := s.dir.checkMayWrite(); err != nil { // Raft would also delete older snapshots.
+	if err := s.dir.CheckMayWrite(); err != nil { // Raft would also delete older snapshots.
 		return errors.Join(err, s.Cancel())
 	}
 	err = s.SnapshotSink.Close()
@@ -103,7 +105,7 @@ func (s *snapshotSink) Close() (err error) {
 		return err
 	}
 	s.dir.snapshotFailure.Store(nil)
-	s.dir.latestSnapshot.Store(new(s.ID()))
+	s.dir.rememberSnapshot(s.ID(), s.end)
 	if s.stored != nil {
 		s.stored(s.end)
 	}
@@ -169,8 +171,9 @@ func (d *Dir) newestSnapshot(logger hclog.Logger, usable func(io.Reader) error) 
 		}
 		switch {
 		case err == nil:
-			d.latestSnapshot.Store(&s.ID)
-			return raftlog.Position{Term: s.Term, Index: s.Index}, damaged, nil
+			newest = raftlog.Position{Term: s.Term, Index: s.Index}
+			d.rememberSnapshot(s.ID, newest)
+			return newest, damaged, nil
 		case errors.Is(err, store.ErrRefused):
 			return newest, nil, fmt.Errorf("snapshot %s: %w", s.ID, err)
 		}

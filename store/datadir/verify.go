@@ -45,6 +45,9 @@ func (d *Dir) OpenLog(cfg raftlog.Config) (*raftlog.Log, error) {
 		return nil, err
 	}
 	found, err := d.checkLog()
+	if errors.Is(err, errTornLog) {
+		err = dirError(d.named(raftDir, logFile), os.Remove(d.Path(raftDir, logFile)))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -60,8 +63,10 @@ func (d *Dir) OpenLog(cfg raftlog.Config) (*raftlog.Log, error) {
 	return log, nil
 }
 
-// checkLog reads the whole log. If raft has never run, and a crash has torn the first
-// write of the file, it removes the file.
+// errTornLog means that raft has never run, and that a crash has torn the first write of the log.
+var errTornLog = errors.New("the log was never completed")
+
+// checkLog reads the whole log, and changes nothing.
 func (d *Dir) checkLog() (found raftlog.Contents, err error) {
 	path := d.Path(raftDir, logFile)
 	defer func() { err = dirError(d.named(raftDir, logFile), err) }()
@@ -88,7 +93,7 @@ func (d *Dir) checkLog() (found raftlog.Contents, err error) {
 	switch {
 	case id.Epoch > 0:
 	case errors.Is(err, store.ErrDamaged) && size <= tornLimit:
-		return found, os.Remove(path)
+		return found, errTornLog
 	case err == nil && !found.Empty():
 		err = ErrIdentityMissing
 	}

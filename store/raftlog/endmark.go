@@ -10,6 +10,10 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/store"
 )
 
 // An end mark is a file beside the log that holds the index of the log's last entry. A damaged bbolt page can hide
@@ -54,12 +58,16 @@ func readEndMark(logPath string, owner Stable) uint64 {
 type endMarkWriter struct {
 	mu   sync.Mutex
 	file *os.File
+	// owner and index are what raise has recorded last. clear sets index to 0.
+	owner Stable
+	index uint64
 }
 
 // raise records that the log is durable up to index. If it fails, the previous mark is still a lower bound.
 func (w *endMarkWriter) raise(logPath string, owner Stable, index uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.owner, w.index = owner, index
 	if w.file == nil {
 		var err error
 		if w.file, err = openEndMark(logPath, os.O_WRONLY|os.O_CREATE); err != nil {
@@ -82,6 +90,7 @@ func (w *endMarkWriter) close() {
 func (w *endMarkWriter) clear(logPath string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.index = 0
 	if w.file != nil {
 		return errors.Join(w.file.Truncate(0), w.file.Sync())
 	}
@@ -93,4 +102,30 @@ func (w *endMarkWriter) clear(logPath string) error {
 		return err
 	}
 	return errors.Join(file.Sync(), file.Close())
+}
+
+// Recheck makes sure that the file still has this peer's log up to its end mark. If somebody has overwritten it in
+// place, the next write would mix two logs, so that is as fatal as other damage. It reads only the last entry.
+func (l *Log) Recheck() {
+	_ = l.guard.run("check the end of the log", func() error {
+		mark := &l.endMark
+		mark.mu.Lock() // No marked entry can be deleted meanwhile.
+		defer mark.mu.Unlock()
+		if mark.index == 0 {
+			return nil
+		}
+		found, err := readStable(l.backend)
+		if err != nil {
+			return err
+		}
+		last, err := l.backend.LastIndex()
+		if err != nil {
+			return err
+		}
+		isOwn := found.NodeID == mark.owner.NodeID && found.Epoch == mark.owner.Epoch
+		if !isOwn || last < mark.index {
+			return fmt.Errorf("%w: it has been overwritten by an older copy, or by another log", store.ErrDamaged)
+		}
+		return readEntry(l.backend, mark.index, new(raft.Log))
+	})
 }

@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"syscall"
 
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/netstack"
 )
-
-// The checks in this file run before the peer writes any data or contacts other peers, so a failure leaves no trace.
 
 // minFiles is the number of file descriptors needed for the data, the listeners, eight other peers and a few clients.
 const minFiles = 128
@@ -23,17 +22,27 @@ const reservedFiles = 96
 // ErrFileLimit means that the process may not open enough files to run a peer.
 var ErrFileLimit = errors.New("limit on open files is too low")
 
-// ApplyFileLimit lowers the connection limits to fit RLIMIT_NOFILE, so that clients cannot use up the file descriptors
-// that Raft needs. The Go runtime has already raised the soft limit to the hard limit.
-func (cfg *Config) ApplyFileLimit(log *slog.Logger) error {
+// fileLimit returns RLIMIT_NOFILE, or an error if that is too low. The Go runtime has already raised the soft limit to
+// the hard limit.
+func fileLimit() (uint64, error) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return fmt.Errorf("limit on open files: %w", err)
+		return 0, fmt.Errorf("limit on open files: %w", err)
 	}
 	files := uint64(limit.Cur)
 	if files < minFiles {
-		return fmt.Errorf("%w: %d, at least %d are needed: raise it with ulimit -n or LimitNOFILE",
+		return 0, fmt.Errorf("%w: %d, at least %d are needed: raise it with ulimit -n or LimitNOFILE",
 			ErrFileLimit, files, minFiles)
+	}
+	return files, nil
+}
+
+// ApplyFileLimit lowers the connection limits to fit RLIMIT_NOFILE, so that clients cannot use up the file descriptors
+// that Raft needs.
+func (cfg *Config) ApplyFileLimit(log *slog.Logger) error {
+	files, err := fileLimit()
+	if err != nil {
+		return err
 	}
 	level := slog.LevelWarn
 	if !cfg.IsSet("max-connections") { // Lowering a default does not deserve a warning.
@@ -66,29 +75,44 @@ func (cfg *Config) fitFileLimit(files int) bool {
 	return true
 }
 
-// CheckPorts briefly binds all listen addresses to find those that are in use or not permitted. With -check-config it
-// binds port 0 on each address instead, because the real peer may be running. It does the same for a movable port.
-func (cfg *Config) CheckPorts(stack netstack.Stack) error {
+// checkPorts briefly binds all listen addresses to find those that are in use, not permitted or not on this host. For a
+// port that is held or movable, it binds any free port of the same address instead.
+func (cfg *Config) checkPorts(stack netstack.Stack, held []listenAddress) error {
 	for _, l := range cfg.listenAddresses() {
-		if cfg.CheckConfig || cfg.isMovable(l.name) {
-			host, _ := splitAddress(l.value)
+		host, port := splitAddress(l.value)
+		isHeld := slices.ContainsFunc(held, func(other listenAddress) bool {
+			_, otherPort := splitAddress(other.value)
+			return otherPort == port
+		})
+		if isHeld || cfg.isMovable(l.name) {
+			if isWildcard(host) {
+				continue
+			}
 			l.value = net.JoinHostPort(host, "0")
 		}
 		listener, err := stack.Listen(context.Background(), net.ListenConfig{}, l.value)
-		if _, port := splitAddress(l.value); errors.Is(err, syscall.EADDRINUSE) && (port == "4162" || port == "4163") {
+		if errors.Is(err, syscall.EADDRINUSE) && (port == "4162" || port == "4163") {
 			err = fmt.Errorf("%w. Another lookupd may have it as its default -peer-address or -gossip-address", err)
 		}
 		if err != nil {
-			return fmt.Errorf("-%s: %w", l.name, err)
+			return portFault(l.name, err)
 		}
 		defer listener.Close()
 		if l.name == "gossip-address" {
 			udp, err := stack.ListenPacket(l.value)
 			if err != nil {
-				return fmt.Errorf("-%s: %w", l.name, err)
+				return portFault(l.name, err)
 			}
 			defer udp.Close()
 		}
 	}
 	return nil
+}
+
+func portFault(flag string, err error) error {
+	summary := "-" + flag + " cannot be opened"
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		summary += ": " + errno.Error()
+	}
+	return fault{fmt.Errorf("-%s: %w", flag, err), summary}
 }

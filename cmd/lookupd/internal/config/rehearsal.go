@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -12,19 +13,21 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/secretfiles"
 	"github.com/lookupd/lookupd/internal/files"
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
 const (
 	// settledReads is the number of reads in a row that must agree before the -config file is judged. They span a
 	// second, because a file that is rewritten in place is incomplete for a moment.
 	settledReads = 3
-	// hungAfter is how long a poll may take before the next start is expected to hang too.
-	hungAfter = 10 * time.Second
+	// While Preflight passes, it runs at every second poll, and makes its test write at every tenth. A peer thus
+	// notices a problem within a second, or within five if only the disk knows of it.
+	quickPolls, fullPolls = 2, 10
 )
 
 // input is what Parse has read.
@@ -56,10 +59,12 @@ type fault struct {
 
 func (f fault) Unwrap() error { return f.error }
 
-// Rehearsal finds out whether the peer would start and serve again. It follows the -config file, and assumes that the
-// flags and the environment stay the same. Only Poll does I/O, and it must not run concurrently with itself.
+// Rehearsal finds out whether the peer would start and serve again, by parsing the settings and calling Preflight as a
+// start does. It follows the -config file, and assumes that the flags and the environment stay the same. Only Poll does
+// I/O, and it must not run concurrently with itself.
 type Rehearsal struct {
 	running     *Config
+	stack       netstack.Stack
 	program     program
 	credentials string // credentials is the directory that systemd fills anew for each start, or "".
 
@@ -67,21 +72,24 @@ type Rehearsal struct {
 	seen, judged fileVersion
 	reads        int // reads counts how often in a row the file was as in seen.
 	verdict      nextStart
+	polls        int
 
-	next      atomic.Pointer[nextStart]
-	pollBegan atomic.Pointer[time.Time] // pollBegan is nil between polls.
+	next atomic.Pointer[nextStart]
 }
 
-// nextStart describes the settings that a restart would find.
+// nextStart describes what a restart would find.
 type nextStart struct {
-	problem string // problem says why they are invalid.
-	files   *secretfiles.Store
+	problem   string  // problem says why the settings are invalid.
+	config    *Config // config is that of the running peer, unless the file has other valid settings.
+	files     *secretfiles.Store
+	preflight error
 }
 
 // NewRehearsal returns a Rehearsal for a peer that runs with cfg. command is the name by which it was started.
-func NewRehearsal(cfg *Config, command string) *Rehearsal {
+func NewRehearsal(cfg *Config, stack netstack.Stack, command string) *Rehearsal {
 	r := &Rehearsal{
-		running: cfg, program: findProgram(command), judged: cfg.input.file, verdict: nextStart{files: cfg.Secrets},
+		running: cfg, stack: stack, program: findProgram(command), judged: cfg.input.file,
+		verdict: nextStart{config: cfg, files: cfg.Secrets},
 	}
 	for _, entry := range cfg.input.environ {
 		if dir, ok := strings.CutPrefix(entry, "CREDENTIALS_DIRECTORY="); ok {
@@ -92,14 +100,32 @@ func NewRehearsal(cfg *Config, command string) *Rehearsal {
 	return r
 }
 
-// Poll reads the -config file again, and parses it if it has changed. Call it once per secretfiles.PollInterval.
-func (r *Rehearsal) Poll() {
+// Poll rehearses the restart of the peer that has dir open. Call it once per secretfiles.PollInterval.
+func (r *Rehearsal) Poll(ctx context.Context, dir *datadir.Dir) {
+	r.followConfigFile()
+	last, next := r.next.Load(), r.verdict
+	if next.problem != "" && r.program.isReplaced() { // Another release may have other settings.
+		next.problem = ""
+	}
+	if next.files != r.running.Secrets {
+		next.files.Poll(ctx, slog.New(slog.DiscardHandler))
+	}
+	r.polls++
+	isNew := next.config != last.config
+	next.preflight = last.preflight
+	if isNew || r.polls%quickPolls == 0 {
+		isFull := isNew || last.preflight != nil || r.polls%fullPolls == 0
+		next.preflight = next.config.Preflight(r.stack, &Running{Config: r.running, Dir: dir, Quick: !isFull})
+	}
+	r.next.Store(&next)
+}
+
+// followConfigFile reads the -config file again, and parses it if it has changed.
+func (r *Rehearsal) followConfigFile() {
 	// A pipe has no content until its writer runs again, and a credential is a copy that the next start will not read.
 	if !r.running.input.isRegularFile || r.isCredential(r.running.configFile) {
 		return
 	}
-	r.pollBegan.Store(new(time.Now()))
-	defer r.pollBegan.Store(nil)
 	text, info, err := files.ReadRegular(r.running.configFile)
 	if version := versionOf(text, err); version != r.seen {
 		r.seen, r.reads = version, 0
@@ -108,20 +134,12 @@ func (r *Rehearsal) Poll() {
 		r.judged = r.seen
 		r.verdict = r.judge(text, info, err)
 	}
-	next := r.verdict
-	if next.problem != "" && r.program.isReplaced() { // Another release may have other settings.
-		next.problem = ""
-	}
-	if next.files != r.running.Secrets {
-		next.files.Poll(slog.New(slog.DiscardHandler))
-	}
-	r.next.Store(&next)
 }
 
 // judge parses the result of a read as a start would.
 func (r *Rehearsal) judge(text []byte, info fs.FileInfo, readErr error) nextStart {
 	running := r.running
-	next := nextStart{files: running.Secrets}
+	next := nextStart{config: running, files: running.Secrets}
 	if r.seen == running.input.file || errors.Is(readErr, files.ErrNotRegular) {
 		return next
 	}
@@ -136,8 +154,11 @@ func (r *Rehearsal) judge(text []byte, info fs.FileInfo, readErr error) nextStar
 		if f, ok := errors.AsType[fault](err); ok {
 			next.problem += ": " + f.summary
 		}
-	case cfg.secretPaths != running.secretPaths:
-		next.files = cfg.Secrets
+	default:
+		next.config = cfg
+		if cfg.secretPaths != running.secretPaths {
+			next.files = cfg.Secrets
+		}
 	}
 	return next
 }
@@ -145,14 +166,20 @@ func (r *Rehearsal) judge(text []byte, info fs.FileInfo, readErr error) nextStar
 // Files returns the certificate, key and token files that a restart would load. Their values are not in use.
 func (r *Rehearsal) Files() *secretfiles.Store { return r.next.Load().files }
 
+// PreflightErr returns the latest result of Preflight.
+func (r *Rehearsal) PreflightErr() error { return r.next.Load().preflight }
+
 // Problem says why the peer would not serve after a restart, or returns "". It quotes nothing from the -config file.
 func (r *Rehearsal) Problem() string {
 	next, inUse := r.next.Load(), r.running.Secrets
-	if began := r.pollBegan.Load(); began != nil && time.Since(*began) > hungAfter {
-		return fmt.Sprintf("reading -config %s, or a file that it names, hangs", r.running.configFile)
-	}
 	if next.problem != "" {
 		return next.problem
+	}
+	if f, ok := errors.AsType[fault](next.preflight); ok {
+		return f.summary
+	}
+	if next.preflight != nil {
+		return next.preflight.Error()
 	}
 	for _, state := range inUse.RestartErrors(next.files) {
 		e := state.FileError()

@@ -7,7 +7,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
 const secretToken = "a-token-that-nobody-may-see"
@@ -17,6 +19,7 @@ type rehearsed struct {
 	*Rehearsal
 	t                  *testing.T
 	dir, file, program string
+	data               *datadir.Dir
 }
 
 func newRehearsed(t *testing.T) *rehearsed {
@@ -43,15 +46,20 @@ func (r *rehearsed) start(environ ...string) *rehearsed {
 	r.t.Helper()
 	cfg, err := Parse([]string{"-config=" + r.file, "-data-path=" + r.dir + "/data"}, environ)
 	must(r.t, err)
-	r.Rehearsal = NewRehearsal(cfg, r.program)
+	r.data, err = datadir.Open(cfg.DataPath)
+	must(r.t, err)
+	r.t.Cleanup(func() { must(r.t, r.data.Close()) })
+	r.Rehearsal = NewRehearsal(cfg, netstack.Kernel, r.program)
 	return r
 }
+
+func (r *rehearsed) poll() { r.Poll(r.t.Context(), r.data) }
 
 // want polls until a change counts, and checks the problem. An empty text means none.
 func (r *rehearsed) want(text string) {
 	r.t.Helper()
 	for range settledReads {
-		r.Poll()
+		r.poll()
 	}
 	got := r.Problem()
 	if (got == "") != (text == "") || !strings.Contains(got, text) || strings.Contains(got, secretToken) {
@@ -70,6 +78,7 @@ func TestRehearsalFollowsTheConfigFileAndQuotesNothing(t *testing.T) {
 		`raft_timing = "` + secretToken + `"`:      "-raft-timing is refused",
 		`write_token_file = "` + secretToken + `"`: "now names an unusable file for -write-token-file",
 		`peer_address = "0.0.0.0:4162"`:            "-peer-address is refused",
+		`http_address = "192.0.2.1:4161"`:          "-http-address cannot be opened",
 		`data_path = "~/overridden/by/its/flag"`:   "",
 	} {
 		r.write(text).want(problem)
@@ -77,7 +86,7 @@ func TestRehearsalFollowsTheConfigFileAndQuotesNothing(t *testing.T) {
 	}
 	must(t, os.Remove(r.file))
 	r.want("cannot be read")
-	if _, err := os.Stat(r.dir + "/data"); err == nil || r.running.LogLevel != "info" {
+	if files, _ := os.ReadDir(r.dir + "/data"); len(files) != 1 || r.running.LogLevel != "info" { // That is the lock.
 		t.Error("the rehearsal had a side effect")
 	}
 }
@@ -86,7 +95,7 @@ func TestRehearsalIgnoresAFileThatIsBeingRewritten(t *testing.T) {
 	t.Parallel()
 	r := newRehearsed(t).write(`log_level = "info"`).start()
 	for _, text := range []string{`log_le`, `log_le`, `log_level = "wa`, `log_level = "warn"`} {
-		r.write(text).Poll()
+		r.write(text).poll()
 		if problem := r.Problem(); problem != "" {
 			t.Error(problem)
 		}

@@ -41,8 +41,8 @@ type certificates struct {
 	file     File // file is that of the certificate itself.
 	fallback *secrets.Certificates
 	current  atomic.Pointer[secrets.Certificates]
-	// Only Poll may access these.
-	hasRead  bool
+	hasRead  bool // Only load may access hasRead.
+	// Only warn may access these.
 	warning  string
 	warnedAt time.Time
 }

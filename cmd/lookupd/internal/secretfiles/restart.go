@@ -54,8 +54,8 @@ func (s *Store) Has(files []File) bool { return slices.Equal(s.stateOf(files[0].
 // stateOf returns the state of the group with that first flag, or the zero State if it is not configured.
 func (s *Store) stateOf(setting string) State {
 	for _, g := range s.groups {
-		if state := g.state.Load(); state.Setting() == setting {
-			return *state
+		if state := g.current(); state.Setting() == setting {
+			return state
 		}
 	}
 	return State{}

@@ -2,17 +2,23 @@
 // reports their state. Every other part of the daemon gets the current values from it and reads none of the files, so
 // the report describes what is in use.
 //
-// The package starts no goroutine. LogStart and Poll must not run concurrently. Everything else may.
+// Each group of files is read apart and with a deadline, so that one on a hung mount delays no other. LogStart, Run and
+// Poll must not run concurrently. Everything else may.
 package secretfiles
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
@@ -95,11 +101,14 @@ type result struct {
 type group struct {
 	load     loader
 	failed   string // failed is the log message for files that have become unusable.
-	failures int    // failures counts the failed reads in a row. Only Poll may access it.
+	failures int    // failures counts the failed reads in a row. Only read may access it.
+	reading  periodic.Check
 	state    atomic.Pointer[State]
 }
 
-// Load reads all configured files. It does not fail for unusable ones: States lists them.
+var errNotRead = errors.New("it has not been read yet")
+
+// Load reads all configured files. It does not fail for those that are unusable or hang: States lists them.
 func Load(paths Paths) (*Store, error) {
 	placeholder, err := secrets.Placeholder(time.Now())
 	if err != nil {
@@ -124,21 +133,24 @@ func Load(paths Paths) (*Store, error) {
 		s.NSQDClient = s.addCertificates(&certificates{name: "the client certificate for nsqds", read: f.Load},
 			none, File{api.ClientCertificate, f.Certificate}, File{"http-client-tls-key", f.Key})
 	}
+	s.read(context.Background(), slog.New(slog.DiscardHandler))
 	return s, nil
 }
 
-// add loads a group for the first time. A failure counts at once, because a rolling restart reads the status next.
-func (s *Store) add(load loader, failed string, files ...File) {
-	g := &group{load: load, failed: failed}
-	r := load(slog.New(slog.DiscardHandler))
-	state := State{Files: files, Err: r.err, WorldReadable: r.worldReadable, usesWrongDates: r.usesWrongDates}
-	state.DoubtfulLines = r.doubtfulLines
-	if r.err != nil {
-		g.failures = lastingFailures
-		state.NeverLoaded = !errors.Is(r.err, secrets.ErrDates)
+// add adds a group that has not been read. Its first failure counts at once, because a rolling restart reads the status
+// next.
+func (s *Store) add(load loader, failed string, files ...File) *group {
+	var paths []string
+	for _, file := range files {
+		paths = append(paths, file.Path)
 	}
-	g.state.Store(&state)
+	g := &group{
+		load: load, failed: failed, failures: lastingFailures,
+		reading: periodic.Check{Name: "reading " + strings.Join(paths, " or ")},
+	}
+	g.state.Store(&State{Files: files, Err: errNotRead, NeverLoaded: true})
 	s.groups = append(s.groups, g)
+	return g
 }
 
 // LogStart logs what is wrong with the files that Load has read.
@@ -149,22 +161,53 @@ func (s *Store) LogStart(log *slog.Logger) {
 				"setting", state.FileError().Setting, "err", state.Err)
 		}
 	}
-	for _, c := range s.certificates {
-		c.warn(log)
-	}
+	s.warn(log)
 }
 
-// Poll reads all files again. It logs what has changed, and once that a group has become unusable.
-func (s *Store) Poll(log *slog.Logger) {
+// Run reloads the files until ctx is done. It logs what has changed, and once that a group has become unusable.
+func (s *Store) Run(ctx context.Context, log *slog.Logger) {
+	var wg sync.WaitGroup
 	for _, g := range s.groups {
-		g.poll(log)
+		wg.Go(func() { periodic.Run(ctx, PollInterval, func(ctx context.Context) { g.poll(ctx, log) }) })
 	}
+	if len(s.certificates) > 0 {
+		periodic.Run(ctx, PollInterval, func(context.Context) { s.warn(log) })
+	}
+	wg.Wait()
+}
+
+// Poll does once what Run does at each interval.
+func (s *Store) Poll(ctx context.Context, log *slog.Logger) {
+	s.read(ctx, log)
+	s.warn(log)
+}
+
+func (s *Store) read(ctx context.Context, log *slog.Logger) {
+	var wg sync.WaitGroup
+	for _, g := range s.groups {
+		wg.Go(func() { g.poll(ctx, log) })
+	}
+	wg.Wait()
+}
+
+func (s *Store) warn(log *slog.Logger) {
 	for _, c := range s.certificates {
 		c.warn(log)
 	}
 }
 
-func (g *group) poll(log *slog.Logger) {
+func (g *group) poll(ctx context.Context, log *slog.Logger) {
+	g.reading.Run(ctx, log, func() { g.read(log) })
+}
+
+// current returns the group's state. While a read hangs, that is its error.
+func (g *group) current() State {
+	state := *g.state.Load()
+	state.Err = cmp.Or(g.reading.Err(), state.Err)
+	return state
+}
+
+func (g *group) read(log *slog.Logger) {
 	r, state := g.load(log), *g.state.Load()
 	state.WorldReadable, state.usesWrongDates, state.pending = r.worldReadable, r.usesWrongDates, nil
 	state.DoubtfulLines = r.doubtfulLines
@@ -191,7 +234,7 @@ func (g *group) poll(log *slog.Logger) {
 func (s *Store) States() []State {
 	states := make([]State, len(s.groups))
 	for i, g := range s.groups {
-		states[i] = *g.state.Load()
+		states[i] = g.current()
 	}
 	return states
 }

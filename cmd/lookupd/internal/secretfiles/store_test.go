@@ -36,7 +36,7 @@ func (f *fixture) log() *slog.Logger { return slog.New(slog.NewTextHandler(&f.lo
 
 func (f *fixture) poll(times int) {
 	for range times {
-		f.Poll(f.log())
+		f.Poll(f.t.Context(), f.log())
 	}
 }
 

@@ -20,7 +20,7 @@ const DoubtfulLinesWarning = "each of these lines is one token, including any qu
 // clients out. A malformed file adds no token, but if it still has a valid one, it revokes those that it lacks. A file
 // without a token is no fault, because that is how an operator revokes the last one.
 type tokenPolicy struct {
-	// revokeIfUnusable revokes the tokens of a file that is missing or malformed too.
+	// revokeIfUnusable revokes the tokens of a file that is missing, is malformed or hangs too.
 	revokeIfUnusable bool
 	// needsToken reports a file without a token as unusable, so that a rolling restart stops before all peers refuse
 	// the consumers.
@@ -43,8 +43,13 @@ func (s *Store) addTokens(file File, policy tokenPolicy) func() []secrets.Token 
 	}
 	t := &tokenFile{file: file, policy: policy}
 	t.valid.Store(new([]secrets.Token))
-	s.add(t.load, "a token file is unusable: correct it", file)
-	return t.current
+	g := s.add(t.load, "a token file is unusable: correct it", file)
+	return func() []secrets.Token {
+		if policy.revokeIfUnusable && g.reading.Err() != nil {
+			return nil
+		}
+		return t.current()
+	}
 }
 
 func (t *tokenFile) current() []secrets.Token { return *t.valid.Load() }

@@ -1,7 +1,0 @@
-//go:build !linux
-
-package datadir
-
-import "errors"
-
-func writeUnnamed(string) error { return errors.ErrUnsupported }
