@@ -21,7 +21,7 @@ func (d *daemon) checkDisk() {
 	switch confirmed := d.data.observe(found); {
 	case errors.Is(confirmed, datadir.ErrReplaced) && !d.stopping.Load():
 		d.onFatal(confirmed)
-	case errors.Is(confirmed, datadir.ErrSnapshotChanged):
+	case errors.Is(confirmed, datadir.ErrSnapshotLost):
 		d.node.RequestSnapshot()
 	}
 	var size int64
@@ -33,7 +33,7 @@ func (d *daemon) checkDisk() {
 		return
 	}
 	d.pressure.measureDisk(size)
-	if errors.Is(found, store.ErrLogDeleted) || errors.Is(found, datadir.ErrSnapshotChanged) {
+	if errors.Is(found, store.ErrLogDeleted) || errors.Is(found, datadir.ErrSnapshotLost) {
 		d.pressure.diskProblem.Store(nil) // Neither free space nor rejecting new names brings the files back.
 	} else {
 		d.pressure.checkSnapshot(d.dir, size, d.rehearsal.PreflightErr())
@@ -100,7 +100,7 @@ func dataAdvice(err error) string {
 		return "delete node.json in DIR while this peer runs, and it writes its own again"
 	case errors.Is(err, datadir.ErrSnapshotAdded):
 		return "move that snapshot out of DIR. To restore a backup, run 'lookupctl snapshot restore FILE'"
-	case errors.Is(err, datadir.ErrSnapshotChanged):
+	case errors.Is(err, datadir.ErrSnapshotLost):
 		return "wait until this peer has written a new snapshot, and keep other programs from changing files in DIR"
 	}
 	return backup + "Then make DIR writable for lookupd"

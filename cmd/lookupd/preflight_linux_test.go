@@ -257,11 +257,46 @@ func TestAnotherDataPathHoldsUpARestart(t *testing.T) {
 	}
 }
 
+func (p *testPeer) wantRestartAllowedFor(duration time.Duration) {
+	p.t.Helper()
+	for range duration / (250 * time.Millisecond) {
+		time.Sleep(250 * time.Millisecond)
+		if obstacle := p.obstacle(1); obstacle != "" {
+			p.t.Fatal(obstacle)
+		}
+	}
+}
+
+// A call that hangs in the kernel would stop the virtual clock, so the rehearsal hangs at a port instead of a disk.
+func TestHungRehearsalHoldsUpARestartButNoStop(t *testing.T) {
+	runCluster(t, 0, func(t *testing.T, c *testCluster) {
+		configFile := writeFile(t, "")
+		p := c.newPeer("a", "-config", configFile)
+		p.start()
+		noError(t, os.WriteFile(configFile, []byte(`http_address = "0.0.0.0:5161"`), 0o600))
+		p.awaitVoters(1)
+		p.stack.listenDelay.Store(int64(2 * time.Second))
+		p.wantRestartAllowedFor(20 * time.Second)
+		p.stack.listenDelay.Store(int64(time.Minute))
+		startStopwatch(t).expect(9*time.Second, 18*time.Second, "a restart must wait", not(p.allowsRestart(1)))
+		p.awaitRule("files", api.LevelWarn, "has hung")
+		began := time.Now()
+		if p.stop(); time.Since(began) > time.Second {
+			t.Errorf("the stop has taken %v", time.Since(began))
+		}
+		time.Sleep(time.Minute) // The bubble must not end before the abandoned call.
+	})
+}
+
 func TestPeerReplacesASnapshotThatWasOverwritten(t *testing.T) {
 	runCluster(t, 0, func(t *testing.T, c *testCluster) {
 		s := newRestartScene(t, c)
 		files, err := filepath.Glob(s.path("raft/snapshots/*/state.bin"))
 		noError(t, err)
+		for _, file := range files { // Some backup programs change these times.
+			noError(t, os.Chtimes(file, time.Now(), time.Now()))
+		}
+		s.wantRestartAllowedFor(10 * time.Second)
 		for _, file := range files {
 			noError(t, os.WriteFile(file, []byte("damaged"), 0o600))
 		}

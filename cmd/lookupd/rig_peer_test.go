@@ -58,7 +58,13 @@ type testProcess struct {
 // processStack is the network as one process sees it.
 type processStack struct {
 	*memnet.Host
-	isDead atomic.Bool
+	isDead      atomic.Bool
+	listenDelay atomic.Int64 // listenDelay is the time.Duration that the next call of Listen takes.
+}
+
+func (s *processStack) Listen(ctx context.Context, config net.ListenConfig, address string) (net.Listener, error) {
+	time.Sleep(time.Duration(s.listenDelay.Swap(0)))
+	return s.Host.Listen(ctx, config, address)
 }
 
 func (s *processStack) Dial(ctx context.Context, dialer net.Dialer, network, address string) (net.Conn, error) {

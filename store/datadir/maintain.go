@@ -20,8 +20,8 @@ var (
 	ErrReplaced = errors.New("the data directory has been replaced by one with other data")
 	// ErrIdentityChanged means that somebody else has written the identity file.
 	ErrIdentityChanged = errors.New("the peer's identity has been overwritten, so a restart may fail")
-	// ErrSnapshotChanged lasts until the next snapshot.
-	ErrSnapshotChanged = errors.New("the latest snapshot has been deleted or changed, so a restart may fail")
+	// ErrSnapshotLost lasts until the next snapshot.
+	ErrSnapshotLost = errors.New("the latest snapshot has been deleted or damaged, so a restart may fail")
 	// ErrSnapshotAdded means that a restart would prefer a snapshot that this peer has not written.
 	ErrSnapshotAdded = errors.New("this snapshot is not the peer's own, so a restart may fail")
 )
@@ -71,8 +71,8 @@ func (d *Dir) checkLogInPlace() error {
 	return nil
 }
 
-// CheckMayWrite returns store.ErrLogDeleted while a restart would lose whatever the peer writes. The peer then writes no file
-// by name: the pin does not help, because somebody may be copying other data into the same directory.
+// CheckMayWrite returns store.ErrLogDeleted while a restart would lose whatever the peer writes. The peer then writes no
+// file by name: the pin does not help, because somebody may be copying other data into the same directory.
 func (d *Dir) CheckMayWrite() error {
 	if err := d.checkLogInPlace(); errors.Is(err, store.ErrLogDeleted) {
 		return err

@@ -125,7 +125,7 @@ func TestMaintain(t *testing.T) {
 		"rm data/raft/raft.db":                         store.ErrLogDeleted,
 		"rm -r data":                                   store.ErrLogDeleted,
 		"rm -r data; mv other data":                    store.ErrLogDeleted,
-		"rm -r data/raft/snapshots":                    datadir.ErrSnapshotChanged,
+		"rm -r data/raft/snapshots":                    datadir.ErrSnapshotLost,
 		"cp other/node.json data":                      datadir.ErrIdentityChanged,
 		"mv data away":                                 datadir.ErrDisplaced,
 		"mv data away; mkdir data":                     datadir.ErrDisplaced,

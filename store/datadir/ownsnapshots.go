@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
@@ -17,6 +19,7 @@ import (
 type ownSnapshots struct {
 	mu     sync.Mutex // It is never held during I/O.
 	latest snapshotFiles
+	store  *raft.FileSnapshotStore // store has the latest snapshot.
 	// end is the highest position of a snapshot that was verified or begun.
 	end raftlog.Position
 }
@@ -43,12 +46,12 @@ func (o *ownSnapshots) extendTo(end raftlog.Position) {
 	}
 }
 
-func (d *Dir) rememberSnapshot(name string, end raftlog.Position) {
-	files, _ := d.describeSnapshot(name) // After an error, the snapshot counts as changed, and is replaced.
+func (d *Dir) rememberSnapshot(store *raft.FileSnapshotStore, name string, end raftlog.Position) {
+	files, _ := d.describeSnapshot(name) // After an error, the next check reads the snapshot.
 	d.snapshots.extendTo(end)
 	d.snapshots.mu.Lock()
 	defer d.snapshots.mu.Unlock()
-	d.snapshots.latest = files
+	d.snapshots.latest, d.snapshots.store = files, store
 }
 
 func (d *Dir) describeSnapshot(name string) (snapshotFiles, error) {
@@ -73,11 +76,12 @@ func versionOf(path string) (fileVersion, error) {
 	return fileVersion{info.Size(), info.ModTime().UnixNano()}, nil
 }
 
-// checkSnapshots returns an error unless the newest snapshot is the peer's own, and unchanged.
+// checkSnapshots returns an error unless the newest snapshot is the peer's own, and intact. It reads the content
+// only if a file has changed.
 func (d *Dir) checkSnapshots() error {
 	names, _, _ := d.snapshotDirs() // Check reports a directory that cannot be read.
 	d.snapshots.mu.Lock()
-	latest, end := d.snapshots.latest, d.snapshots.end
+	latest, store, end := d.snapshots.latest, d.snapshots.store, d.snapshots.end
 	d.snapshots.mu.Unlock()
 	for _, name := range names {
 		if at, _, ok := parseSnapshotName(name); ok && isAfter(at, end) {
@@ -87,11 +91,28 @@ func (d *Dir) checkSnapshots() error {
 	if latest.name == "" {
 		return nil
 	}
-	switch now, err := d.describeSnapshot(latest.name); {
+	now, err := d.describeSnapshot(latest.name)
+	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrUnknown, err)
-	case now != latest:
-		return fmt.Errorf("%s: %w", d.named(raftDir, snapshotsDir, latest.name), ErrSnapshotChanged)
+	case now == latest:
+		return nil
+	case !d.isIntact(store, now):
+		return fmt.Errorf("%s: %w", d.named(raftDir, snapshotsDir, latest.name), ErrSnapshotLost)
+	}
+	d.snapshots.mu.Lock()
+	defer d.snapshots.mu.Unlock()
+	if d.snapshots.latest == latest {
+		d.snapshots.latest = now
 	}
 	return nil
+}
+
+// isIntact verifies the checksums of a snapshot, as a start does.
+func (d *Dir) isIntact(store *raft.FileSnapshotStore, files snapshotFiles) bool {
+	if _, err := d.readMeta(files.name); err != nil || files.content == (fileVersion{}) {
+		return false
+	}
+	_, content, err := store.Open(files.name)
+	return err == nil && content.Close() == nil
 }

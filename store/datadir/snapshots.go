@@ -62,13 +62,14 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &snapshotSink{sink, s.dir, s.Stored, end, at, content}, nil
+	return &snapshotSink{sink, s.FileSnapshotStore, s.dir, s.Stored, end, at, content}, nil
 }
 
 // snapshotSink adds the checksum, and removes what cannot be finished. Raft leaves it on a
 // full disk, which then stays full.
 type snapshotSink struct {
 	raft.SnapshotSink
+	store   *raft.FileSnapshotStore
 	dir     *Dir
 	stored  func(raftlog.Position) // nil if nobody wants to know
 	end     raftlog.Position
@@ -105,7 +106,7 @@ func (s *snapshotSink) Close() (err error) {
 		return err
 	}
 	s.dir.snapshotFailure.Store(nil)
-	s.dir.rememberSnapshot(s.ID(), s.end)
+	s.dir.rememberSnapshot(s.store, s.ID(), s.end)
 	if s.stored != nil {
 		s.stored(s.end)
 	}
@@ -172,7 +173,7 @@ func (d *Dir) newestSnapshot(logger hclog.Logger, usable func(io.Reader) error) 
 		switch {
 		case err == nil:
 			newest = raftlog.Position{Term: s.Term, Index: s.Index}
-			d.rememberSnapshot(s.ID, newest)
+			d.rememberSnapshot(files, s.ID, newest)
 			return newest, damaged, nil
 		case errors.Is(err, store.ErrRefused):
 			return newest, nil, fmt.Errorf("snapshot %s: %w", s.ID, err)
