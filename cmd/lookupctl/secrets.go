@@ -97,7 +97,7 @@ func initSecrets(e *env, dir, cluster string, http []string, ifAbsent bool) erro
 	}
 	path := func(name string) string { return filepath.Join(dir, name) }
 	if addsHTTPS {
-		e.out.Notef("Added %s and %s to %s. Each peer needs both.\nThese flags name them:",
+		e.out.Notef("Added %s and %s to %s. Each peer needs both.",
 			secrets.HTTPCertificateFile, secrets.HTTPKeyFile, dir)
 	} else {
 		e.out.Notef("Created a new CA and secrets in %s. Peers need all files but %s, which must stay off them.",
@@ -105,10 +105,7 @@ func initSecrets(e *env, dir, cluster string, http []string, ifAbsent bool) erro
 		if len(http) > 0 {
 			e.out.Notef("To add HTTPS to a cluster and keep its CA, run this command on its directory instead.")
 		}
-		e.out.Notef("These flags name the files:")
-		e.out.Linef("-peer-tls-cert=%s -peer-tls-key=%s -peer-tls-root-ca-file=%s -gossip-key-file=%s",
-			path(secrets.CertificateFile), path(secrets.KeyFile), path(secrets.AuthorityFile),
-			path(secrets.GossipKeyFile))
+		e.out.Linef("-secrets-dir=%s", dir)
 	}
 	if len(http) > 0 {
 		e.out.Linef("-http-tls-cert=%s -http-tls-key=%s", path(secrets.HTTPCertificateFile), path(secrets.HTTPKeyFile))

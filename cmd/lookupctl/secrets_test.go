@@ -20,19 +20,16 @@ func TestSecretsInit(t *testing.T) {
 	if code != exitOK || !strings.Contains(stderr, "all files but ca-key.pem") {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
-	files := map[string]string{}
-	const placeholder = "DIR" // The path of the directory may contain spaces.
-	for _, flag := range strings.Fields(strings.ReplaceAll(out, dir, placeholder)) {
-		name, path, _ := strings.Cut(flag, "=")
-		files[name] = strings.Replace(path, placeholder, dir, 1)
+	if out != "-secrets-dir="+dir+"\n" {
+		t.Errorf("it prints %q", out)
 	}
 	c, err := secrets.Files{
-		Certificate: files["-peer-tls-cert"], Key: files["-peer-tls-key"], Authorities: files["-peer-tls-root-ca-file"],
+		Certificate: dir + "/peer.pem", Key: dir + "/peer-key.pem", Authorities: dir + "/ca.pem",
 	}.Load(time.Now())
 	if err != nil || c.Name().Cluster != "prod" {
 		t.Errorf("%v of %q", err, out)
 	}
-	if _, err := secrets.LoadGossipKeys(files["-gossip-key-file"]); err != nil {
+	if _, err := secrets.LoadGossipKeys(dir + "/gossip.key"); err != nil {
 		t.Error(err)
 	}
 	if code, out, stderr := call(t, nil, "secrets", "renew", dir); code != exitOK ||
