@@ -17,7 +17,8 @@ type Options struct {
 	Client *http.Client
 
 	// AuthSecret is the token for peers that require one for lookups. For a Producer, it defaults to the AuthSecret of
-	// the go-nsq config.
+	// the go-nsq config. If an address has a user and password for a gateway, the token goes into the header
+	// Lookupd-Token, which peers before 0.7.0 ignore.
 	AuthSecret string
 
 	// Filter selects the nsqds that a consumer connects to, or that a Watcher reports. It must be safe for concurrent

@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// headerToken carries the token if a gateway needs the header Authorization.
+const headerToken = "Lookupd-Token"
+
 // tokenTransport decides where a token goes. It sees each request to a lookupd, including every step of a redirect.
 //
 // The endpoint's token goes only to the server that the program has named. No token, not even the one that go-nsq puts
@@ -21,7 +24,7 @@ func (t tokenTransport) RoundTrip(request *http.Request) (*http.Response, error)
 	e := t.endpoint
 	request = request.Clone(request.Context())
 	if e.secret != "" && isSameServer(e.url, request.URL) {
-		request.Header.Set("Authorization", "Bearer "+e.secret)
+		setToken(request, e.secret)
 	}
 	if request.URL.Scheme == "http" && request.Header.Get("Authorization") != "" {
 		hasHTTPS, err := requiresTLS(e.client.Transport, request)
@@ -33,9 +36,22 @@ func (t tokenTransport) RoundTrip(request *http.Request) (*http.Response, error)
 		}
 		if hasHTTPS { // The request is still sent, so that the peer can show its operator whom it refuses.
 			request.Header.Del("Authorization")
+			request.Header.Del(headerToken)
 		}
 	}
 	return e.client.Transport.RoundTrip(request)
+}
+
+// setToken adds a token to a request. If the URL has a user and password for a gateway, those get the usual header.
+func setToken(request *http.Request, token string) {
+	user := request.URL.User
+	if user == nil {
+		request.Header.Set("Authorization", "Bearer "+token)
+		return
+	}
+	password, _ := user.Password()
+	request.SetBasicAuth(user.Username(), password) // go-nsq may have put its own token there.
+	request.Header.Set(headerToken, token)
 }
 
 // isSameServer reports whether target has the scheme, host and port of the given URL, or is its upgrade to HTTPS. That

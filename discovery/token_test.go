@@ -140,6 +140,22 @@ func TestTokenFollowsOnlyRedirectsToTheSameServer(t *testing.T) {
 	}
 }
 
+func TestTokenLeavesAuthorizationToAGateway(t *testing.T) {
+	t.Parallel()
+	state, headers := newLookupd(t), make(chan string, 100)
+	gateway := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/watch" {
+			user, password, _ := r.BasicAuth()
+			headers <- user + " " + password + " " + r.Header.Get("Lookupd-Token")
+		}
+		state.Config.Handler.ServeHTTP(w, r)
+	})
+	watch(t, "orders", discovery.Options{AuthSecret: "secret"}, strings.Replace(gateway, "//", "//ops:password@", 1))
+	if got := receive(t, headers, "a watch"); got != "ops password secret" {
+		t.Errorf("got the user, password and token %q", got)
+	}
+}
+
 func TestRedirectedPollKeepsTheTokenOfGoNSQ(t *testing.T) {
 	t.Parallel()
 	address, conns := acceptingNSQD(t)
