@@ -21,7 +21,7 @@ import (
 func newLookup(e *env, use string) *cobra.Command {
 	var network string
 	run := func(ctx context.Context, e *env, args []string) error {
-		topic, r, err := e.lookupd.Lookup(ctx, args[0], network)
+		topic, r, err := e.nameReader().Lookup(ctx, args[0], network)
 		if err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func newChannels(e *env, use string) *cobra.Command {
 }
 
 func listChannels(ctx context.Context, e *env, args []string) error {
-	channels, r, err := e.lookupd.Channels(ctx, args[0])
+	channels, r, err := e.nameReader().Channels(ctx, args[0])
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func newTopics(e *env, use string) *cobra.Command {
 	cmd := e.view(use, "List the topics", func(ctx context.Context, e *env, _ []string) error {
 		withCounts := e.out.Format == output.Wide || e.out.Format == output.Plain && e.out.OutTerminal
 		if state == "" && without == "" && !withCounts { // Scripts expect only the names.
-			names, r, err := e.lookupd.Topics(ctx)
+			names, r, err := e.nameReader().Topics(ctx)
 			if err != nil {
 				return err
 			}

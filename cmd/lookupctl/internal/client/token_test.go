@@ -21,6 +21,8 @@ import (
 
 // tokenLog records the tokens that servers receive, each with the scheme of its request.
 type tokenLog struct {
+	refuses string // refuses is a token that gets 401.
+
 	mu   sync.Mutex
 	seen []string
 }
@@ -35,6 +37,10 @@ func (l *tokenLog) record(next http.HandlerFunc) http.Handler {
 			l.mu.Lock()
 			l.seen = append(l.seen, scheme+" "+token)
 			l.mu.Unlock()
+			if token == l.refuses {
+				w.WriteHeader(http.StatusUnauthorized)
+				return
+			}
 		}
 		next(w, r)
 	})
@@ -237,5 +243,70 @@ func TestLocalTokenIsThatOfTheFirstPeerOnThisHost(t *testing.T) {
 	offerLocalToken(t, peer, localtoken.Grant{Token: "local"})
 	if token, from, err := c.LocalToken(t.Context()); token != "local" || from != address {
 		t.Errorf("got %q from %q, %v", token, from, err)
+	}
+}
+
+// acceptOnly refuses every other token with the status.
+func acceptOnly(token string, status int) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer "+token {
+			w.WriteHeader(status)
+		}
+	}
+}
+
+func TestUsersTokenFollowsARefusedLocalToken(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
+		var log tokenLog
+		peer := startServer(t, httptest.NewServer, log.record(acceptOnly("user", status)))
+		offerLocalToken(t, peer, localtoken.Grant{Token: "local"})
+		c := clientWith("user", &http.Transport{}, peer.URL)
+		if _, err := c.Do(t.Context(), http.MethodPost, api.PathPrune, []byte("{}")); err != nil {
+			t.Errorf("%d: %v", status, err)
+		}
+		log.want(t, "http local", "http user")
+	}
+}
+
+func TestRefusalLeadsOnlyToAPeerWithALocalToken(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		user   string
+		status int
+	}{{"", http.StatusUnauthorized}, {"user", http.StatusUnauthorized}, {"user", http.StatusForbidden}} {
+		refusing := startServer(t, httptest.NewServer, acceptOnly("admin", test.status))
+		skipped := startServer(t, httptest.NewServer, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			t.Errorf("%+v: a peer without a local token was tried, and might have been dead", test)
+		}))
+		own := startServer(t, httptest.NewServer, acceptOnly("local", test.status))
+		c := clientWith(test.user, &http.Transport{}, refusing.URL, skipped.URL, own.URL)
+		if r, _ := c.Do(t.Context(), http.MethodPost, api.PathPrune, nil); r.Status != test.status {
+			t.Errorf("%+v: status %d without a local token", test, r.Status)
+		}
+		offerLocalToken(t, own, localtoken.Grant{Token: "local"})
+		if _, err := c.Do(t.Context(), http.MethodPost, api.PathPrune, nil); err != nil {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}
+
+func TestTokenLeavesAuthorizationToAGatewayAndFollowsNoRedirect(t *testing.T) {
+	t.Parallel()
+	elsewhere := startServer(t, httptest.NewServer, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if sent := r.Header.Get(api.HeaderToken) + r.Header.Get("Authorization"); sent != "" {
+			t.Errorf("%q has followed the redirect", sent)
+		}
+	}))
+	gateway := startServer(t, httptest.NewServer, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "secret" || r.Header.Get(api.HeaderToken) != "user" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		redirectTo(elsewhere.URL)(w, r)
+	}))
+	c := clientWith("user", &http.Transport{}, "http://ops:secret@"+gateway.Listener.Addr().String())
+	if _, err := c.Do(t.Context(), http.MethodGet, api.PathConfig, nil); err != nil {
+		t.Error(err)
 	}
 }
