@@ -15,14 +15,15 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// runPostinst runs the script in dir, as on a host whose service is enabled and has these settings.
-func runPostinst(t *testing.T, dir, settings string) (string, error) {
+// runPostinst runs the script as on a host whose service is enabled and listens at the address. How lookupctl finds
+// that address by itself depends on the paths of the package, so package/test.sh tests it.
+func runPostinst(t *testing.T, address string) (string, error) {
 	t.Helper()
 	// The script must not change this machine.
-	script := strings.NewReplacer("/etc/default/lookupd", "default", "systemd-sysusers", "true",
+	script := strings.NewReplacer("systemd-sysusers", "true",
 		"systemctl daemon-reload", "true", "systemctl is-", "true ").Replace(read(t, "package/postinst"))
-	write(t, dir+"/default", settings)
-	return run(t, dir, "env", "PATH="+bin+":"+os.Getenv("PATH"), "sh", "-c", script, "-", "configure")
+	return run(t, "", "env", "PATH="+bin+":"+os.Getenv("PATH"), "LOOKUPD_ADDR="+address,
+		"sh", "-c", script, "-", "configure")
 }
 
 func TestPostinstAdvisesByTheFieldsOfTheStatus(t *testing.T) {
@@ -59,7 +60,7 @@ func TestPostinstAdvisesByTheFieldsOfTheStatus(t *testing.T) {
 				_ = json.NewEncoder(w).Encode(s)
 			}))
 			defer peer.Close()
-			out, err := runPostinst(t, t.TempDir(), "LOOKUPD_ADDR="+peer.Listener.Addr().String())
+			out, err := runPostinst(t, peer.Listener.Addr().String())
 			if err != nil || !strings.HasPrefix(out, "lookupd: "+test.want) {
 				t.Errorf("the script prints %q (%v), want %q", out, err, test.want)
 			}
@@ -70,13 +71,13 @@ func TestPostinstAdvisesByTheFieldsOfTheStatus(t *testing.T) {
 // The other peers may be down, or of a release that this one cannot run beside.
 func TestPostinstPromisesNothingIfNoPeerResponds(t *testing.T) {
 	t.Parallel()
-	out, err := runPostinst(t, t.TempDir(), "LOOKUPD_ADDR="+testutil.FreeAddress(t))
+	out, err := runPostinst(t, testutil.FreeAddress(t))
 	if err != nil || !strings.HasPrefix(out, "lookupd: cannot tell whether a restart is safe (lookupctl: ") {
 		t.Errorf("the script prints %q (%v)", out, err)
 	}
 }
 
-func TestPostinstJudgesARestartWithTheSettingsOfTheService(t *testing.T) {
+func TestPostinstJudgesARestartOverHTTPSWithoutTheCA(t *testing.T) {
 	t.Parallel()
 	dir, address := t.TempDir(), testutil.FreeAddress(t)
 	secrets, token := filepath.Join(dir, "secrets"), filepath.Join(dir, "token")
@@ -90,20 +91,17 @@ func TestPostinstJudgesARestartWithTheSettingsOfTheService(t *testing.T) {
 	must(t, peer.Start())
 	t.Cleanup(func() { _ = peer.Wait() })
 
-	expect := func(settings, want string) {
+	expect := func(want string) {
 		t.Helper()
 		testutil.Eventually(t, func() error {
-			out, err := runPostinst(t, dir, settings)
+			out, err := runPostinst(t, address)
 			if err == nil && !strings.HasPrefix(out, "lookupd: "+want) {
 				return fmt.Errorf("the script prints %q, want %q", out, want)
 			}
 			return err
 		})
 	}
-	settings := "LOOKUPD_JOIN=a b; exit 1\n#LOOKUPD_ADDR=127.0.0.1:1\nLOOKUPD_ADDR='https://" + address + "'\n"
-	expect(settings, "cannot tell whether a restart is safe")
-	settings += "LOOKUPD_CA_FILE=old.pem\n LOOKUPD_CA_FILE = \"" + secrets + "/ca.pem\" \n"
-	expect(settings, "restart the peer: ")
+	expect("restart the peer: ")
 	must(t, os.WriteFile(token, []byte("too-short"), 0o600))
-	expect(settings, "do not restart it yet. A certificate, key or token file is unusable")
+	expect("do not restart it yet. A certificate, key or token file is unusable")
 }

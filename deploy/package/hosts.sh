@@ -13,15 +13,14 @@ release=${1:?give the commit of the release to upgrade from}
 host() {
 	machine "host$1" --hostname "host$1" --network "$run" --network-alias "host$1" --ip "$net.1$1"
 	inside dpkg --install "/packages/${2:-new.deb}" >/dev/null
-	inside install -d -m 0750 -g lookupd /etc/lookupd
-	inside sh -c 'cd /packages && install -m 0640 -g lookupd ca.pem peer.pem peer-key.pem gossip.key http.pem http-key.pem /etc/lookupd'
+	inside sh -c 'cd /packages && install -D -m 0640 -g lookupd -t /etc/lookupd ca.pem peer.pem peer-key.pem gossip.key http.pem http-key.pem'
 	docker cp --quiet "$work/settings" "$on:/etc/default/lookupd"
 	inside systemctl enable --quiet --now lookupd
 }
 # healthy N: waits until the peer on host N is in a healthy cluster of any size.
 healthy() {
 	on=$run-host$1
-	eventually 'LOOKUPD_CA_FILE=/etc/lookupd/ca.pem lookupctl status'
+	eventually 'lookupctl status'
 }
 # safe N: waits until the peer on host N allows the next change. The host's own lookupctl may be an older one.
 safe() {
@@ -155,6 +154,8 @@ docker rm --force "$run-live" "$run-archive" "$run-nsqd21" >/dev/null
 whole
 
 step "replace all hosts, one after another"
+sed -Ei '/PEER_TLS|GOSSIP_KEY/d' "$work/settings" # The old release needed these.
+echo LOOKUPD_SECRETS_DIR=/etc/lookupd >>"$work/settings"
 for n in 1 2 3; do
 	docker rm --force "$run-host$n" >/dev/null
 	host $n
@@ -170,6 +171,8 @@ for n in 1 2 3; do
 	inside systemctl restart lookupd
 	safe $n
 done
+inside sudo lookupctl status --wait-voters=3 --timeout=2m >/dev/null
+inside dpkg --install /packages/new.deb | grep "^lookupd: restart one peer at a time" || fail "the package has not found the peer"
 whole
 
 step "start a peer with an old copy of its data"

@@ -9,7 +9,7 @@ missing() {
 	echo "SKIPPED $0, NOT TESTED: needs $1"
 	exit 0
 }
-for need in docker debootstrap git curl; do
+for need in docker debootstrap git curl openssl; do
 	command -v $need >/dev/null || missing $need
 done
 [ "$(id -u)" = 0 ] || missing root
@@ -48,16 +48,17 @@ packages() {
 	done
 	version=$(dpkg-deb --field "$work/new.deb" Version)
 }
-# image FILE...: Debian with systemd and rpm, with these files in /packages
+# image FILE...: Debian with systemd, rpm and sudo, with these files in /packages
 image() {
-	if [ ! -e "$cache/debian.tar" ]; then
-		debootstrap --variant=minbase --include=systemd-sysv,rpm bookworm "$work/debian" >"$work/log" || { cat "$work/log"; exit 1; }
+	include=systemd-sysv,rpm,sudo
+	if [ ! -e "$cache/$include.tar" ]; then
+		debootstrap --variant=minbase --include=$include bookworm "$work/debian" >"$work/log" || { cat "$work/log"; exit 1; }
 		tar -C "$work/debian" -cf "$cache/partial.tar" .
-		mv "$cache/partial.tar" "$cache/debian.tar"
+		mv "$cache/partial.tar" "$cache/$include.tar"
 	fi
 	mkdir "$work/packages"
 	cp "$@" "$work/packages"
-	cp "$cache/debian.tar" "$work"
+	cp "$cache/$include.tar" "$work/debian.tar"
 	tar -C "$work" -rf "$work/debian.tar" packages
 	docker import "$work/debian.tar" "$run" >/dev/null
 }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Tests the packages of dist/ in containers with Debian and systemd. It upgrades the .deb and the RPM from an
-# earlier release and removes them. With the .deb, it also reboots and provokes each exit code.
+# earlier release and removes them. With the .deb, it also reboots, provokes each exit code, and uses HTTPS on other ports.
 # Needs Docker, debootstrap and root.
 #
 #   deploy/package/test.sh COMMIT      COMMIT is the release to upgrade from
@@ -74,6 +74,28 @@ upgrade() {
 	serves
 	upgraded
 }
+# advises: the package's script has judged the single peer of the service.
+advises() {
+	inside dpkg --install /packages/new.deb >"$work/log" 2>&1 || fail "$(cat "$work/log")"
+	grep "^lookupd: restart the peer: " "$work/log" || fail "the package has not found the peer: $(cat "$work/log")"
+}
+# backs_up: the backup unit saves the cluster of the service.
+backs_up() {
+	inside sh -c 'rm -f /var/lib/lookupd-backup/day-*'
+	inside systemctl start lookupd-backup || fail "$(inside journalctl --no-pager --lines 5 --unit lookupd-backup)"
+	inside sh -c 'lookupctl snapshot inspect /var/lib/lookupd-backup/day-*' | grep "$cluster" || fail "another cluster"
+}
+# found: root, sudo, the backup unit and the package's script reach the service without any setting.
+found() {
+	eventually 'lookupctl status'
+	inside lookupctl status | grep Healthy
+	inside runuser --user admin -- sudo lookupctl status | grep Healthy || fail "sudo lookupctl has not found the peer"
+	inside runuser --user admin -- sudo lookupctl snapshot save - >/dev/null || fail "sudo gives no admin access"
+	inside lookupctl token >/dev/null
+	inside lookupctl check --local
+	backs_up
+	advises
+}
 
 step "make deb gives the .deb of make dist"
 mv dist "$work/dist"
@@ -90,7 +112,68 @@ step "build the packages of $release"
 packages "$release"
 
 step "build a Debian with systemd"
-image "$work"/old.* "$work"/new.*
+(cd test && CGO_ENABLED=0 go build -o "$work/" github.com/nsqio/nsq/apps/nsqlookupd)
+# Unlike that of 'lookupctl secrets init', this certificate is not valid for localhost.
+certify() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 "$@" 2>/dev/null; }
+certify -subj /CN=CA -keyout "$work/ca.key" -out "$work/ca.pem"
+certify -subj /CN=host1 -keyout "$work/http-key.pem" -out "$work/http.pem" -CA "$work/ca.pem" -CAkey "$work/ca.key" \
+	-addext subjectAltName=DNS:host1 -addext basicConstraints=CA:FALSE
+image "$work"/old.* "$work"/new.* "$work"/*.pem "$work/nsqlookupd"
+
+step "HTTPS on other ports: upgrade a host that has variables for lookupctl"
+machine https --hostname host1
+inside dpkg --install /packages/old.deb >/dev/null
+inside sh -ec 'useradd admin; echo "admin ALL=NOPASSWD: ALL" >/etc/sudoers.d/admin
+	cd /packages; echo lookup-0123456789abcdef >lookup.token
+	install -D -m 0640 -g lookupd -t /etc/lookupd *.pem lookup.token'
+docker exec --interactive "$on" sh -c 'cat >>/etc/default/lookupd' <<END
+LOOKUPD_TCP_ADDRESS=:4260
+LOOKUPD_HTTP_ADDRESS=:4261
+LOOKUPD_HTTP_TLS_CERT=/etc/lookupd/http.pem
+LOOKUPD_HTTP_TLS_KEY=/etc/lookupd/http-key.pem
+LOOKUPD_LOOKUP_TOKEN_FILE=/etc/lookupd/lookup.token
+LOOKUPD_ADDR=host1:4261
+LOOKUPD_CA_FILE=/etc/lookupd/ca.pem
+LOOKUPD_TOKEN_FILE=/etc/lookupd/lookup.token
+END
+inside systemctl enable --now lookupd
+explicit="lookupctl --address host1:4261 --ca-file /etc/lookupd/ca.pem"
+eventually "$explicit topic create kept"
+cluster=$(inside $explicit snapshot save /tmp/backup 2>&1 | grep -Eo '[0-9a-f]{32}')
+advises
+found # The old release still runs.
+
+step "HTTPS on other ports: no variables"
+inside sed -Ei '/^LOOKUPD_(ADDR|CA_FILE|TOKEN_FILE)=/d' /etc/default/lookupd
+inside systemctl restart lookupd
+serves
+upgraded
+found
+refused nobody 'not trusted' lookupctl --address 127.0.0.1:4261 status
+
+step "HTTPS on other ports: one listen address, and the data elsewhere"
+inside sh -ec 'systemctl stop lookupd; cp -a /var/lib/lookupd /srv
+	mkdir /etc/systemd/system/lookupd.service.d; cd /etc/systemd/system/lookupd.service.d
+	printf "[Service]\nReadWritePaths=/srv/lookupd\n" >data.conf
+	printf "LOOKUPD_DATA_PATH=/srv/lookupd\nLOOKUPD_HTTP_ADDRESS=$(hostname -i):4361\n" >>/etc/default/lookupd
+	systemctl daemon-reload; systemctl start lookupd'
+found
+
+step "HTTPS on other ports: beside an nsqlookupd"
+inside systemd-run --unit other /packages/nsqlookupd
+eventually 'lookupctl topics 2>&1 | grep "response of the nsqlookupd"'
+found
+inside systemctl stop other
+
+step "HTTPS on other ports: beside a peer that has the default port"
+inside systemd-run --unit another lookupd -data-path=/tmp/other -peer-address=127.0.0.1:0 -gossip-address=127.0.0.1:0 \
+	-broadcast-address=127.0.0.1
+eventually 'lookupctl --address 127.0.0.1:4161 topic create other'
+[ "$(inside lookupctl topics -o name)" = other ] || fail "lookupctl has left the default address"
+backs_up
+inside systemctl stop lookupd
+inside sh -c 'dpkg --install /packages/new.deb | grep "^lookupd: cannot tell"' || fail "the package has judged the other peer"
+docker rm --force "$on" >/dev/null
 
 step "RPM: install, upgrade and erase"
 machine rpm
