@@ -257,7 +257,7 @@ inside sh -c 'dpkg --install /packages/new.deb | grep ": systemctl enable --now 
 
 step "purge"
 inside dpkg --purge lookupd
-left=$(inside find / -xdev -name '*lookup[dc]*' -not -path '/var/lib/lookupd/*' -not -path '/var/lib/systemd/timers/*')
+left=$(inside find / -xdev -name '*lookup[dc]*' -not -path '/packages/*' -not -path '/var/lib/lookupd/*' -not -path '/var/lib/systemd/timers/*')
 [ "$left" = /var/lib/lookupd ] || fail "these files are left: $left"
 if inside systemctl cat lookupd 2>/dev/null; then fail "systemd still knows the service"; fi
 echo "== all passed; the data in /var/lib/lookupd stay, on purpose"
