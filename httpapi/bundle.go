@@ -41,10 +41,9 @@ func (b *bundle) serve(w http.ResponseWriter, r *request, _ url.Values) error {
 // write builds the archive. A part that fails is listed in errors.txt instead of failing the whole bundle, because
 // bundles are needed most when something is broken.
 func (b *bundle) write(w io.Writer, r *request) error {
-	plain, err := http.NewRequestWithContext(r.Context(), http.MethodGet, "/", nil)
-	if err != nil {
-		return err
-	}
+	plain := r.Clone(r.Context()) // It keeps the admin's access, without which the status lacks details.
+	plain.Header.Del("Accept")
+	plain.Header.Del("Accept-Encoding")
 	profile := func(name string, debug int) endpoint {
 		return func(w http.ResponseWriter, _ *request, _ url.Values) error {
 			return pprof.Lookup(name).WriteTo(w, debug)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 // unpack returns the files of a bundle, by name without the folder.
@@ -47,6 +48,7 @@ func TestBundleContainsAllParts(t *testing.T) {
 		})
 	})
 	n.status = healthy(p.addr)
+	n.status.Peers[0].Unverified = []api.UnverifiedClient{{Producer: "n:4150", Reason: "timeout"}}
 	process.say("what happened")
 	a := p.do("GET /v1/bundle", "Authorization: Bearer "+goodToken)
 	if a.status != 200 || a.header.Get("Content-Type") != "application/gzip" {
@@ -62,6 +64,9 @@ func TestBundleContainsAllParts(t *testing.T) {
 		if !contains(files[name], want) {
 			t.Errorf("%s lacks %q: %.200q", name, want, files[name])
 		}
+	}
+	if !contains(files["status.json"], `"reason": "timeout"`) {
+		t.Errorf("the status lacks what admins may see: %s", files["status.json"])
 	}
 	for name, content := range files {
 		if contains(content, goodToken) {

@@ -98,7 +98,7 @@ func healthy(address string) *api.Status {
 		s.Peers = append(s.Peers, api.PeerStatus{
 			Name: name, ID: registry.NodeID(name + "-00000001"), Role: api.RoleVoter, Health: api.HealthOK,
 			Version: "0.1.0", HTTPAddress: address,
-			UptimeMS: 60_000, WaitForCommit: "auto", RepairChannels: new(false),
+			UptimeMS: 60_000, WaitForCommit: "auto", RepairChannels: new(false), Coverage: &api.RepairCoverage{},
 			Contacts: []api.PeerContact{
 				{ID: "a-00000001", AgeMS: 2000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 7000},
 			},

@@ -28,7 +28,7 @@ func (d *daemon) newApplication(observer *status.Observer, nsq *nsqapi.Locator, 
 	return application{
 		Reporter: status.NewReporter(status.Config{
 			Node: d.node, Observer: observer, Sessions: d.sessions, NSQDs: nsq, RepairChannels: d.cfg.RepairChannels,
-			Describe: d.describe, Log: d.log.Logger,
+			RepairStarting: d.cfg.RepairStarting, Describe: d.describe, Log: d.log.Logger,
 		}),
 		Duties: duty.New(duty.Config{
 			Cluster: d.node, Log: d.log.Logger, IsLeader: d.node.IsLeader, OnRepair: metrics.NewRepairCounter(reg),

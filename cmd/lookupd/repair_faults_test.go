@@ -174,13 +174,13 @@ func TestCheckNamesNSQDThatRepairDoesNotCover(t *testing.T) {
 		n.refuse(http.MethodGet)
 		n.Start()
 		c.peers[1].awaitRule("coverage", api.LevelWarn, string(n.ID())+" gets no channel repair from a, b, c,")
-		refused := len(n.requestsWith(""))
 		n.refuse()
 		c.peers[1].awaitRule("coverage", api.LevelOK, "every voter has reached")
 		time.Sleep(quietTime)
-		// Its own peer verifies it with one request. The other two locate it, which takes five.
-		if requests := n.requestsWith("")[refused:]; len(requests) != 1+2*5 {
-			t.Errorf("the nsqd has responded to %q, want one attempt of each peer", requests)
+		settled := len(n.requestsWith(""))
+		time.Sleep(time.Minute)
+		if requests := n.requestsWith("")[settled:]; len(requests) > 0 {
+			t.Errorf("the nsqd still gets %q, although every peer has reached it", requests)
 		}
 	}, repairFlag)
 }

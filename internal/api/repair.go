@@ -28,7 +28,7 @@ type GapGroup struct {
 	First  []string            `json:"first"`  // Names of up to 100 topics, the oldest gap first.
 	// A channel that the first topic lacks. It is absent if the topics have no durable channel on the nsqd at all.
 	Channel string `json:"channel,omitempty"`
-	// Why a topic's repair failed, for people. It may quote the nsqd's HTTP response. Absent if none was attempted.
+	// Why a topic's repair failed, for people. Only admins get the details. Absent if none was attempted.
 	Failure   string `json:"failure,omitempty"`
 	Repairing bool   `json:"repairing,omitempty"` // True if the repair of one of the topics has begun and not ended.
 	// True if the repair failed because the nsqd's address leads to other nsqds too. A peer of 0.6.0 does not send it.

@@ -8,8 +8,46 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// This file decides what callers see if they may not read the registry. It copies what they may see, so a new field or
-// rule is private until somebody makes it public. Nothing public may name an nsqd or a topic.
+// This file decides what callers see if they are no admins, or may not read the registry. For the latter it copies what
+// they may see, so a new field or rule is private until somebody makes it public. Nothing public may name an nsqd or a
+// topic.
+
+// hiddenReason replaces the reason why an nsqd could not be reached.
+const hiddenReason = "only admins see why"
+
+// HideReasons returns s without the reasons why nsqds could not be reached, for callers that are no admins. Any client
+// can make a peer try a port, and could otherwise learn what listens there. Findings quote these reasons, so a check
+// for such callers must run on the result.
+func HideReasons(s api.Status) api.Status {
+	hide := func(reason string, isShared bool) string {
+		switch {
+		case reason == "":
+			return ""
+		case isShared: // The field shared says so too, but a lookupctl of 0.6.0 reads this text.
+			return api.SharedAddressReason
+		}
+		return hiddenReason
+	}
+	s.Gaps = redactEach(s.Gaps, func(g api.GapGroup) api.GapGroup {
+		g.Failure = hide(g.Failure, g.Shared)
+		return g
+	})
+	s.Peers = redactEach(s.Peers, func(p api.PeerStatus) api.PeerStatus {
+		p.Unverified = redactEach(p.Unverified, func(c api.UnverifiedClient) api.UnverifiedClient {
+			c.Reason = hide(c.Reason, false)
+			return c
+		})
+		if p.Coverage != nil {
+			p.Coverage = new(*p.Coverage)
+			p.Coverage.First = redactEach(p.Coverage.First, func(n api.UnreachableNSQD) api.UnreachableNSQD {
+				n.Reason = hide(n.Reason, n.Shared)
+				return n
+			})
+		}
+		return p
+	})
+	return s
+}
 
 // RedactCheck returns the public part of c. It has one finding in place of all those of a private rule.
 func RedactCheck(c api.Check) api.Check {

@@ -149,6 +149,22 @@ func TestPublicFieldsOfTheStatus(t *testing.T) {
 	}
 }
 
+func TestHideReasons(t *testing.T) {
+	t.Parallel()
+	status := filled[api.Status](t)
+	status.Gaps[0].Shared = false
+	want := leaves(t, status)
+	want["gaps.failure"], want["peers.unverified.reason"] = "only admins see why", "only admins see why"
+	want["peers.coverage.first.reason"] = api.SharedAddressReason
+	original := leaves(t, status)
+	if diff := cmp.Diff(want, leaves(t, health.HideReasons(status))); diff != "" {
+		t.Errorf("the fields differ (-want +got):\n%s", diff)
+	}
+	if !reflect.DeepEqual(original, leaves(t, status)) {
+		t.Error("HideReasons has changed the original, which admins share")
+	}
+}
+
 // The schema requires these lists, and allows null only for a pointer.
 func TestRedactedStatusKeepsEmptyLists(t *testing.T) {
 	t.Parallel()

@@ -31,6 +31,20 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		c.First[0].Reason, c.First[0].Shared = "different nsqds respond there in turn", true
 		return c
 	}
+	disputed := func(listed, count int) *api.RepairCoverage {
+		c := unreachable(listed, count)
+		for i := range c.First {
+			c.First[i].ReachedBy = []string{"a"}
+		}
+		return c
+	}
+	// byDefault turns -repair-channels off, and gives the peers these reports.
+	byDefault := func(p peers, reports ...*api.RepairCoverage) {
+		for i := range p {
+			p[i].RepairChannels, p[i].Coverage = new(false), reports[i]
+		}
+	}
+	none := unreachable(0, 0)
 	const openPort = "open its HTTP port"
 	for name, tt := range map[string]struct {
 		change func(peers)
@@ -103,14 +117,51 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		"earlier release": {
 			func(p peers) { p[0].Coverage = nil }, "coverage", api.LevelUnknown, []string{"not reported by a"},
 		},
+		"by default, a firewalled fleet": {
+			func(p peers) { byDefault(p, unreachable(100, 2000), unreachable(100, 2000), unreachable(100, 2000)) },
+			"coverage", api.LevelOK,
+			[]string{"a, b, c cannot reach the HTTP port of 2000 nsqds, such as nsqd0:4150 (timeout)"},
+		},
+		"by default, a fleet that is firewalled for one voter": {
+			func(p peers) { byDefault(p, none, none, disputed(100, 2000)) }, "coverage", api.LevelWarn,
+			[]string{"c cannot reach the HTTP port of at least 100 nsqds, such as nsqd0:4150, although a can"},
+		},
+		"by default, only a non-voter gets through": {
+			func(p peers) {
+				byDefault(p, none, disputed(1, 1), disputed(1, 1))
+				p[0].Role = api.RoleNonVoter
+			},
+			"coverage", api.LevelOK,
+			[]string{"b, c cannot reach"},
+		},
+		"by default, a script": {
+			func(p peers) {
+				byDefault(p, unreachable(1, 1), unreachable(1, 1), unreachable(1, 1))
+				p[0].Unverified = client("timeout", 0, 0)
+			},
+			"coverage", api.LevelOK,
+			[]string{"every voter"},
+		},
+		"by default, beside a peer of 0.6.0": {
+			func(p peers) { byDefault(p, nil, unreachable(1, 1), unreachable(1, 1)) }, "coverage", api.LevelUnknown,
+			[]string{"not reported by a"},
+		},
+		"by default, while a peer starts": {
+			func(p peers) {
+				byDefault(p, nil, unreachable(1, 1), unreachable(1, 1))
+				p[0].Version, p[0].RepairChannels, p[0].RepairStarting = "", nil, nil
+			},
+			"coverage", api.LevelUnknown,
+			[]string{"not reported by a"},
+		},
 		"repair is off": {
 			func(p peers) {
 				for i := range p {
-					p[i].RepairChannels, p[i].Coverage = new(false), nil
+					p[i].RepairChannels, p[i].RepairStarting, p[i].Coverage = new(false), new(false), nil
 				}
 			},
 			"coverage", api.LevelOK,
-			[]string{"-repair-channels is off"},
+			[]string{"channel repair is off"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

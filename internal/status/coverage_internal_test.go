@@ -2,9 +2,13 @@ package status
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
@@ -19,6 +23,8 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 	t.Cleanup(func() { _ = state.Close() })
 	coverage := &repairCoverage{
 		view:         state.View,
+		serving:      func() error { return nil },
+		isStrict:     true,
 		verification: func(registry.ProducerID) (bool, error) { return true, nil },
 		locate: func(_ context.Context, q nsqapi.Query) (nsqapi.Target, error) {
 			if q.Sharing.Source != "" {
@@ -48,7 +54,7 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		coverage.poll(t.Context())
-		got := coverage.report(10)
+		got := coverage.report().coverage
 		if got.Unreachable != step.unreachable || got.Unchecked != 0 {
 			t.Errorf("step %d: got %+v, want %d that are unreachable", i, got, step.unreachable)
 		}
@@ -58,4 +64,54 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestFirewallThatClosesLaterIsFoundAtAFixedCost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = state.Close() })
+		err = state.Update(func(c *store.Change) error {
+			session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
+			c.Entry(1, 1, session.Node, 0)
+			for i := range 200 {
+				host := fmt.Sprint("192.0.2.", i)
+				c.OpenSession(session, registry.ProducerInfo{
+					BroadcastAddress: host, RemoteAddress: host + ":5000", TCPPort: 1, HTTPPort: 2,
+				})
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var attempts atomic.Int64
+		var firewall error
+		coverage := &repairCoverage{
+			view:         state.View,
+			serving:      func() error { return nil },
+			verification: func(registry.ProducerID) (bool, error) { return true, nil },
+			locate: func(context.Context, nsqapi.Query) (nsqapi.Target, error) {
+				attempts.Add(1)
+				return nsqapi.Target{}, firewall
+			},
+		}
+		run := func(period time.Duration) {
+			for range period / coverageInterval {
+				coverage.poll(t.Context())
+				time.Sleep(coverageInterval)
+			}
+		}
+		run(minRecheckAge + 5*recheckInterval)
+		if got := attempts.Load(); got != 5 {
+			t.Errorf("verified nsqds have caused %d attempts, want one in each of the last 5 intervals", got)
+		}
+		firewall = errors.New("timeout")
+		run(recheckInterval)
+		if got := coverage.report().coverage; got.Unreachable != 1 {
+			t.Errorf("got %+v, want one nsqd that is unreachable despite its verification", got)
+		}
+	})
 }

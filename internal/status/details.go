@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // details is the JSON document in a status response. TimeMS is the sender's clock in Unix milliseconds. It is 0 if the
@@ -14,6 +15,8 @@ type details struct {
 	api.PeerStatus
 	nsqdEvidence
 	TimeMS int64 `json:"time_ms"`
+	// Reached is coverageReport.reached.
+	Reached []registry.ProducerID `json:"reached_nsqds,omitempty"`
 }
 
 // Details returns what only this peer knows about itself, encoded for StatusResponse.About.
@@ -36,11 +39,16 @@ func (r *Reporter) Details() []byte {
 	}
 	r.cfg.Describe(&p)
 	r.describeNSQDs(&p)
+	var coverage coverageReport
+	if r.coverage != nil {
+		coverage = r.coverage.report()
+	}
+	p.Coverage = coverage.coverage
 	evidence := nsqdEvidence{Silent: r.silentNSQDs()}
 	if local.Ready {
 		p.Awaited, evidence.Due = r.awaitedNSQDs()
 	}
-	encoded, err := json.Marshal(details{p, evidence, time.Now().UnixMilli()})
+	encoded, err := json.Marshal(details{p, evidence, time.Now().UnixMilli(), coverage.reached})
 	if err != nil {
 		r.cfg.Log.Error("cannot report the status of this peer; lookups still work", "err", err)
 	}
