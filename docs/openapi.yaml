@@ -1130,9 +1130,27 @@ paths:
                 properties:
                   admin_by: {type: string, description: "What grants admin access, or empty if nothing does."}
                   may_read: {type: boolean, description: True if the user may read the registry.}
+                  may_write: {type: boolean, description: True if the user may create and delete topics and channels.}
                   signed_in: {type: boolean, description: True if the request has a token that the peer accepts.}
                   nsqadmin_url: {type: string, description: The peer's -nsqadmin-url.}
-              example: {admin_by: "", may_read: true, signed_in: false, nsqadmin_url: ""}
+              example: {admin_by: "", may_read: true, may_write: true, signed_in: false, nsqadmin_url: ""}
+        default: {$ref: "#/components/responses/Error"}
+  /ui/restart:
+    get:
+      operationId: showRestart
+      tags: [Web page]
+      summary: Show whether a rolling restart must wait
+      responses:
+        "200":
+          description: The obstacle, as lookupctl status has it.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                properties:
+                  obstacle: {type: string, description: "Why a rolling restart must wait, or empty if it need not."}
+              example: {obstacle: ""}
         default: {$ref: "#/components/responses/Error"}
 
 components:

@@ -102,6 +102,24 @@ func TestPlainHTTPIsReferredToThePortThatTheClientHasDialed(t *testing.T) {
 	}
 }
 
+func TestPlainHTTPIsRedirectedForThePage(t *testing.T) {
+	t.Parallel()
+	p, _, _ := serveTLS(t, withUI)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.addr+"/ui/", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Host = "[::1]:4261"
+	response, err := new(http.Transport).RoundTrip(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if to := response.Header.Get("Location"); response.StatusCode != 307 || to != "https://[::1]:4261/ui/" {
+		t.Errorf("got %s to %q", response.Status, to)
+	}
+}
+
 func TestPlainHTTPIsRejectedExceptForExemptRoutes(t *testing.T) {
 	t.Parallel()
 	p, _, _ := serveTLS(t, withProcess(newFakeProcess()), func(c *httpapi.Config) {

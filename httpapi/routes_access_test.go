@@ -20,7 +20,7 @@ var routesByAccess = map[string][]string{
 		"GET /ping", "GET /info", "GET /channels", "GET /metrics",
 		"GET /livez", "OPTIONS /livez", "GET /readyz", "OPTIONS /readyz",
 		"GET /v1/status", "GET /v1/check", "GET /v1/autopilot",
-		"GET /ui/", "GET /ui/session",
+		"GET /ui/", "GET /ui/session", "GET /ui/restart",
 	},
 	"lookup": {
 		"GET /lookup", "GET /topics", "GET /nodes", "GET /debug",
@@ -199,7 +199,8 @@ func TestEveryRouteRequiresHTTPSUnlessItIsExempt(t *testing.T) {
 	for _, route := range p.server.Routes() {
 		_, path, _ := strings.Cut(route, " ")
 		a := p.do(requestFor(route)+badQuery, bearer(goodToken))
-		if contains(a.body, "TLS_REQUIRED") == slices.Contains(exempt, path) {
+		needsTLS := contains(a.body, "TLS_REQUIRED") || strings.HasPrefix(a.header.Get("Location"), "https://")
+		if needsTLS == slices.Contains(exempt, path) {
 			t.Errorf("%s over plain HTTP: got %d %.100s", route, a.status, a.body)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 func withUI(c *httpapi.Config) { c.UI = true }
@@ -87,11 +88,11 @@ func TestSessionSaysWhatTheTokenAllows(t *testing.T) {
 	t.Parallel()
 	p := serveGuarded(t)
 	for token, want := range map[string]string{
-		revokedToken:    `"admin_by":"","may_read":false,"signed_in":false`,
-		tokenForLookups: `"admin_by":"","may_read":true,"signed_in":true`,
-		tokenForWrites:  `"admin_by":"","may_read":true,"signed_in":true`,
-		tokenForAdmins:  `"admin_by":"token","may_read":true,"signed_in":true`,
-		localToken:      `"admin_by":"local","may_read":true,"signed_in":true`,
+		revokedToken:    `"admin_by":"","may_read":false,"may_write":false,"signed_in":false`,
+		tokenForLookups: `"admin_by":"","may_read":true,"may_write":false,"signed_in":true`,
+		tokenForWrites:  `"admin_by":"","may_read":true,"may_write":true,"signed_in":true`,
+		tokenForAdmins:  `"admin_by":"token","may_read":true,"may_write":true,"signed_in":true`,
+		localToken:      `"admin_by":"local","may_read":true,"may_write":true,"signed_in":true`,
 	} {
 		a := p.do("GET /ui/session", bearer(token))
 		if !contains(a.body, want) {
@@ -99,6 +100,19 @@ func TestSessionSaysWhatTheTokenAllows(t *testing.T) {
 		}
 		if cookie := a.header.Get("Set-Cookie"); cookie != "" {
 			t.Errorf("with %s: got the cookie %q, which a browser would send to every port of the host", token, cookie)
+		}
+	}
+}
+
+func TestRestartObstacleNamesNoNSQDWithoutAToken(t *testing.T) {
+	t.Parallel()
+	p := serveGuarded(t)
+	p.status = healthy(p.addr)
+	p.status.Peers[0].Awaited = api.AwaitedNSQDs{Refused: 1, First: "secret:4150"}
+	for token, mayRead := range map[string]bool{revokedToken: false, tokenForLookups: true} {
+		a := p.do("GET /ui/restart", bearer(token))
+		if !contains(a.body, `{"obstacle":"The -tcp-allow-cidr of`) || contains(a.body, "secret") != mayRead {
+			t.Errorf("with %s: got %s", token, a.body)
 		}
 	}
 }

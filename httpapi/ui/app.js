@@ -1,6 +1,6 @@
 // The page: which view the address asks for, the header, and when all is drawn again.
 
-import { $, el, link, shape, since, update } from './dom.js';
+import { $, el, link, shape, since, storage, update } from './dom.js';
 import { follow, read, refresh, request, state } from './live.js';
 import { readSession, signOut } from './session.js';
 import { overview, peers, toggleWithout } from './peers.js';
@@ -14,6 +14,8 @@ import { allowed, ask, askForToken, denied, find, revokedNotice, signInToRead } 
 const lists = new Map([['', overview], ['topics', topics], ['producers', producers], ['clients', clients], ['peers', peers], ['events', events]]);
 const items = new Map([['topics', topic], ['producers', producer]]);
 const names = [['', 'Overview'], ['topics', 'Topics'], ['producers', 'nsqds'], ['clients', 'Clients'], ['peers', 'Peers'], ['events', 'Events']];
+
+const preferences = storage('localStorage');
 
 let route; // what is shown, with data
 let wanted; // what the address asks for; route until that is read
@@ -37,6 +39,8 @@ async function load(next = route, again = next === route || !state.status) {
     session, again && session.then(refresh), path && session.then(() => read(path)),
   ]);
   if (access.status === 'rejected') state.lost ||= Date.now();
+  // A peer neither refuses nor redirects the request for the session.
+  if (again) state.isIntercepted = Boolean(access.reason?.isRedirect) || [401, 403].includes(access.reason?.status);
   if (next.view.clients && !(state.lost && next.clients)) next.clients = await readClients(next.view.clients(next));
   if (next !== wanted) return; // the user went on
   if (answer.status === 'fulfilled') [next.data, next.error] = [answer.value, null];
@@ -76,7 +80,7 @@ function draw() {
   update($('.brand span'), status?.cluster_name || status?.seen_by);
   update($('#lost'), lost > 0 && gone(lost));
   update($('#revoked'), revokedNotice());
-  if (!status) update($('#view'), el('h1', {}, 'lookupd'), el('p.sentence', {}, 'This peer does not answer.'));
+  if (!status) update($('#view'), el('h1', {}, 'lookupd'), !state.isIntercepted && el('p.sentence', {}, 'This peer does not answer.'));
   else if (route.error) update($('#view'), el('h1', {}, title), el('p.sentence', {}, route.error.message), signInToRead() || denied());
   else update($('#view'), route.view.draw(route, route.data));
   update($('#about'), status && `lookupd ${status.version}, cluster ${status.cluster_id.slice(0, 8)}`);
@@ -88,8 +92,12 @@ function sessionButton() {
   return !allowed() && el('button.quiet', { type: 'button', 'data-do': 'sign-in' }, 'Sign in');
 }
 
-// gone offers the other peers when the one that serves this page does not answer.
+// gone says why the page gets no data. If the peer that serves it does not answer, it offers the others.
 function gone(lost) {
+  if (state.isIntercepted) {
+    return [shape('warn'), el('p', {}, el('b', {}, 'A proxy has turned this page away for ', since(Date.now() - lost)),
+      '. Your session there may have expired: reload the page. It shows what it knew until then.')];
+  }
   const { peers = [], seen_by: serving = 'This peer' } = state.status || {};
   const others = peers.filter(p => p.name !== serving && p.health === 'ok' && p.http_address);
   const links = others.map((p, i) => [i > 0 && ' or ', el('a', { href: `${location.protocol}//${p.http_address}/ui/${location.hash}` }, p.name)]);
@@ -120,8 +128,8 @@ const commands = {
     setTimeout(() => { label.textContent = 'Copy'; }, 1500);
   },
   theme() {
-    const dark = localStorage.theme ? localStorage.theme === 'dark' : matchMedia('(prefers-color-scheme: dark)').matches;
-    document.documentElement.dataset.theme = localStorage.theme = dark ? 'light' : 'dark';
+    const dark = preferences.theme ? preferences.theme === 'dark' : matchMedia('(prefers-color-scheme: dark)').matches;
+    document.documentElement.dataset.theme = preferences.theme = dark ? 'light' : 'dark';
   },
   more() { route.rows += 100; return load(); },
   pause() { togglePause(); draw(); },
@@ -168,6 +176,5 @@ document.addEventListener('input', ({ target }) => {
 });
 addEventListener('hashchange', go);
 
-if (localStorage.theme) document.documentElement.dataset.theme = localStorage.theme;
-await go();
-follow(load, () => $('.feed') && draw());
+if (preferences.theme) document.documentElement.dataset.theme = preferences.theme;
+await go().finally(() => follow(load, () => $('.feed') && draw()));

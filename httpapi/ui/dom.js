@@ -66,6 +66,16 @@ export function update(place, ...children) {
   while (place.childNodes.length > wanted.length) place.lastChild.remove();
 }
 
+// storage returns localStorage or sessionStorage. A browser that blocks cookies refuses both, and then gets an object
+// that lasts until the page is reloaded.
+export function storage(name) {
+  try {
+    return window[name] ?? {};
+  } catch {
+    return {};
+  }
+}
+
 // sentence makes one of the server's words.
 export const sentence = text => text ? `${text[0].toUpperCase()}${text.slice(1)}${/[.!?:]$/.test(text) ? '' : '.'} ` : '';
 export const number = n => n.toLocaleString('en');

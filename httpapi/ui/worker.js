@@ -1,9 +1,9 @@
 // Tabs share their stream of events, because browsers open few connections to a host. Only tabs with the same token
 // do, so that no tab sees more than its own token allows.
 //
-// A tab sends { token, visible, index } after each successful read of the state, and when it is hidden. It sends
-// { leave: true } when its access changes. The worker never reconnects by itself: it waits for the next message of a
-// visible tab, whose token the peer has then just accepted.
+// A tab sends { token, headers, visible, index } after each successful read of the state, and when it is hidden. It
+// sends { leave: true } when its access changes. The worker never reconnects by itself: it waits for the next message
+// of a visible tab, whose token the peer has then just accepted.
 
 const latest = 200; // events for tabs that open later
 const before = 300; // entries of the log from before the first tab opened
@@ -14,6 +14,7 @@ class Feed {
   recent = []; // the newest first
   stream = null; // the AbortController of the open request
   opened = 0;
+  headers = {}; // those that carry the token
 
   constructor(token, index) {
     this.token = token;
@@ -21,7 +22,8 @@ class Feed {
     this.last = Math.max(0, index - before);
   }
 
-  update(tab, visible) {
+  update(tab, visible, headers) {
+    this.headers = headers;
     if (!this.tabs.has(tab)) tab.postMessage(this.recent);
     this.tabs.set(tab, visible);
     if (visible) this.open();
@@ -52,8 +54,7 @@ class Feed {
 
   // read uses fetch, because EventSource cannot send a header.
   async read(signal) {
-    const headers = { Accept: 'text/event-stream' };
-    if (this.token) headers.Authorization = `Bearer ${this.token}`;
+    const headers = { ...this.headers, Accept: 'text/event-stream' };
     const url = `../v1/events?consistency=stale&since=${this.last}`;
     const response = await fetch(url, { headers, signal, cache: 'no-store', redirect: 'error' });
     if (!response.ok) return;
@@ -105,7 +106,7 @@ async function* serverSentEvents(body) {
 const feeds = new Map(); // token -> Feed. The token of tabs that have not signed in is empty.
 
 onconnect = ({ ports: [tab] }) => {
-  tab.onmessage = ({ data: { leave, token, visible, index } }) => {
+  tab.onmessage = ({ data: { leave, token, headers, visible, index } }) => {
     if (leave) {
       for (const feed of feeds.values()) {
         feed.remove(tab);
@@ -114,6 +115,6 @@ onconnect = ({ ports: [tab] }) => {
       return;
     }
     if (!feeds.has(token)) feeds.set(token, new Feed(token, index));
-    feeds.get(token).update(tab, visible);
+    feeds.get(token).update(tab, visible, headers);
   };
 };

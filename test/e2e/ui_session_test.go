@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -105,8 +103,8 @@ func TestPageSignsInWithTheLocalToken(t *testing.T) {
 		p := w.startPlainPeer()
 		token := printedToken(t, p)
 		b.open(p.URL("/ui/#/topics"))
-		b.sees("Read-only. Sign in as an admin to make changes.")
-		b.shot("signed-out")
+		b.sees("Sign in as an admin to make changes on this page.")
+		b.atBothWidths("signed-out", hasText("Without a token, any client can create and delete topics"))
 		b.click("#view button", "Sign in")
 		b.atBothWidths("sign-in", hasText("run lookupctl token on the host of peer a"))
 		for _, wrong := range []struct{ token, message string }{
@@ -221,24 +219,21 @@ func TestPageFollowsNoRedirect(t *testing.T) {
 	t.Parallel()
 	inBrowser(t, func(t *testing.T, b *tab) {
 		p := newWorld(t).startPlainPeer()
-		target, err := url.Parse(p.URL(""))
-		must(t, err)
 		var redirects atomic.Bool
-		peer := httputil.NewSingleHostReverseProxy(target)
-		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		proxy := proxyTo(t, p, func(w http.ResponseWriter, r *http.Request) bool {
 			switch {
 			case r.URL.Path == "/elsewhere":
 				t.Errorf("the page has followed a redirect with %v", r.Header)
 			case redirects.Load() || r.URL.Path == "/v1/events":
 				http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
 			default:
-				peer.ServeHTTP(w, r)
+				return false
 			}
-		}))
-		t.Cleanup(proxy.Close)
-		b.open(proxy.URL + "/ui/")
+			return true
+		})
+		b.open(proxy + "/ui/")
 		b.signIn(printedToken(t, p))
 		redirects.Store(true)
-		b.sees("has not answered for")
+		b.sees("A proxy has turned this page away")
 	})
 }
