@@ -43,7 +43,7 @@ var arrows = map[string][]string{
 	"internal/repair": {
 		"internal/logring", "internal/nsqapi", "internal/nsqstats", "internal/periodic", "store", "registry",
 	},
-	"internal/secrets":    {"internal/files"},
+	"internal/secrets":    {"internal/api", "internal/files"},
 	"internal/supervisor": {"internal/api", "internal/localtoken", "internal/v1"},
 	"internal/tcp":        {},
 	"internal/text":       {"internal/api", "registry"},

@@ -859,7 +859,7 @@ paths:
         - name: part
           in: query
           schema: {type: string}
-          description: Only clients whose address, topic or user agent contains this, in any case.
+          description: Only clients whose address, topic, user agent or token name contains this, in any case.
         - $ref: "#/components/parameters/limit"
       responses:
         "200":
@@ -874,7 +874,7 @@ paths:
                      peers: [a], refused_by: [a]}
                 truncated: false
                 complete: true
-                sources: [{peer: a, coverage: complete, covers_ms: 3600000}]
+                sources: [{peer: a, coverage: complete, covers_ms: 3600000, tokens_cover_ms: 86400000}]
         default: {$ref: "#/components/responses/Error"}
   /v1/autopilot:
     get:

@@ -36,6 +36,7 @@ func (q *queries) history(w http.ResponseWriter, r *request, query url.Values) e
 		}
 		earliest = time.Now().Add(-since).UnixMilli()
 	}
+	isAdmin := q.auth.IsAdmin(r.Request)
 	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		response := api.History{Changes: []api.PastChange{}, Topic: topic}
 		response.ReachesBack, response.PeopleReachBack = v.PastReach()
@@ -50,10 +51,14 @@ func (q *queries) history(w http.ResponseWriter, r *request, query url.Values) e
 				}
 				continue
 			}
+			address, user, token := parseRequester(p.By)
+			if !isAdmin {
+				user, token = "", api.TokenName{}
+			}
 			response.Changes = append(response.Changes, api.PastChange{
 				Index: p.Last, Began: p.Began, At: p.Ended, Kind: p.Kind, Count: p.Count, Topic: p.Topic,
-				Channel: p.Channel,
-				NSQD:    p.Producer, By: p.By, Peer: p.Origin.Name(), Member: p.Member.Name(),
+				Channel: p.Channel, NSQD: p.Producer, By: address, User: user, Token: token,
+				Peer: p.Origin.Name(), Member: p.Member.Name(),
 				FirstIndex: p.First, RecreatedIndex: recreatedIndex(v, p),
 			})
 		}

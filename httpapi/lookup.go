@@ -16,6 +16,7 @@ import (
 // queries serves the routes that read the registry.
 type queries struct {
 	*reader
+	auth    *auth.Authorizer
 	polls   *longPolls
 	version string
 }

@@ -66,7 +66,7 @@ func changeError(ctx context.Context, err error) error {
 }
 
 func (m *membership) removePeer(w http.ResponseWriter, r *request, query url.Values) (err error) {
-	how := cluster.RemoveHow{By: clientAddress(r)}
+	how := cluster.RemoveHow{By: requester(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (m *membership) removePeer(w http.ResponseWriter, r *request, query url.Val
 }
 
 func (m *membership) transferLeader(w http.ResponseWriter, r *request, query url.Values) (err error) {
-	how := cluster.TransferHow{To: query.Get("to"), By: clientAddress(r)}
+	how := cluster.TransferHow{To: query.Get("to"), By: requester(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
 	}

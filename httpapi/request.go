@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/front"
 )
 
@@ -15,6 +16,13 @@ type request struct {
 	response statusWriter
 	wasHeld  bool // wasHeld leaves the request out of the latency histogram.
 	lookup   lookupOutcome
+	caller   auth.Caller // caller is set by authorize.
+}
+
+// authorize reports whether the request has a level of access, and notes who has sent it.
+func (r *request) authorize(a *auth.Authorizer, needed auth.Level) (isAllowed bool) {
+	r.caller, isAllowed = a.Authorize(r.Request, needed)
+	return isAllowed
 }
 
 // lookupOutcome is what the handler of /lookup or /v1/watch knows about a request beyond its status code.

@@ -207,6 +207,9 @@ func (RelistTopic) Owner() NodeID { return "" }
 // Owner returns the peer that has the session.
 func (c Release) Owner() NodeID { return c.Session.Node }
 
+// MaxByLength is the maximum length of Asked.By in bytes.
+const MaxByLength = 64
+
 // Unwrap returns the command inside an Asked or a condition, and any other command unchanged.
 func Unwrap(c Command) Command {
 	switch c := c.(type) {

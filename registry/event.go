@@ -80,7 +80,7 @@ type Past struct {
 	Topic        string // of the first change, as Channel
 	Channel      string
 	Producer     ProducerID // that changed, or that declared the names; "" if there were several
-	By           string     // address of who asked for it over HTTP, "" if an nsqd or the cluster did
+	By           string     // who asked for it over HTTP, "" if an nsqd or the cluster did
 	Origin       NodeID     // the peer through which the first change came
 	Member       NodeID     // Member is the peer that an event of the cluster concerns.
 }

@@ -181,6 +181,10 @@ type PastChange struct {
 	NSQD    registry.ProducerID `json:"nsqd,omitempty"` // ID of the nsqd involved. It is absent if there were several.
 	By      string              `json:"by,omitempty"`   // IP address of the HTTP client that made the change.
 	Peer    string              `json:"peer"`           // Name of the peer that proposed the first change.
+	// The token from a token file with which the change was made. Only admins see it.
+	Token TokenName `json:"token,omitzero"`
+	// The user of the peer's host with whose local token the change was made. Only admins see it.
+	User string `json:"user,omitempty"`
 	// Name of the peer that joined, was removed, became the leader, or from which the cluster was recovered.
 	Member string `json:"member,omitempty"`
 	// Raft log index of the first change.

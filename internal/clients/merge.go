@@ -15,15 +15,16 @@ const maxRefusalTopics = 100
 // each, always in the same order. That of a peer that has not responded says so in its Coverage.
 func Collect(q Query, ask func(Query) []Report) api.Clients {
 	reports := ask(q)
-	all := api.Clients{Complete: true, Sources: []api.ClientSource{}}
+	all := api.Clients{Complete: true, Sources: []api.ClientSource{}, Tokens: mergeTokens(reports)}
 	for _, r := range reports {
 		all.Sources, all.Truncated = append(all.Sources, r.ClientSource), all.Truncated || r.Truncated
 	}
 	if all.Clients = merge(reports); len(all.Clients) > q.limit() {
 		all.Clients, all.Truncated = all.Clients[:q.limit()], true
 	}
-	// The filter or the limit may have hidden that another peer has since given one of these clients another result.
-	if len(reports) > 1 && len(all.Clients) > 0 && (all.Truncated || q.Result != "") {
+	// The filter or the limit may have hidden that another peer has since given one of these clients another result,
+	// or has seen it with another token.
+	if len(reports) > 1 && len(all.Clients) > 0 && (all.Truncated || q.Result != "" || q.Part != "") {
 		var exact Query
 		for _, c := range all.Clients {
 			exact.IDs = append(exact.IDs, c.ClientID)
@@ -70,6 +71,7 @@ func combine(views []api.Client) api.Client {
 	servedElsewhere := false
 	for _, v := range views {
 		c.Peers, c.Active = append(c.Peers, v.Peers...), c.Active || v.Active
+		c.Tokens = append(c.Tokens, v.Tokens...)
 		if v.Result == api.ResultRefused {
 			c.RefusedBy = append(c.RefusedBy, v.Peers...)
 		} else if v.Active {
@@ -80,6 +82,7 @@ func combine(views []api.Client) api.Client {
 			c.Persistent = c.Persistent || v.Persistent
 		}
 	}
+	c.Tokens = latestOfEach(c.Tokens)
 	c.Persistent = c.Persistent && c.Requests >= minAttempts && !servedElsewhere
 	return c
 }

@@ -1,7 +1,8 @@
 // Package clients records who uses a peer and with what result, and merges the records of all peers.
 //
-// The records live only in memory and are bounded in number and size. They hold no tokens, and nothing of a request
-// but its topic and User-Agent. The listeners decide what to record, and package status carries the reports.
+// The records live only in memory and are bounded in number and size. They hold nothing of a request but its topic,
+// its User-Agent and the name of its token. The listeners decide what to record, and package status carries the
+// reports.
 package clients
 
 import (
@@ -22,6 +23,8 @@ const (
 	retention = time.Hour
 	// maxInterval is the longest time between two requests that still counts as polling.
 	maxInterval = 10 * time.Minute
+	// tokenRetention is how long the last use of a token is remembered at least.
+	tokenRetention = 30 * 24 * time.Hour
 
 	maxServed    = 30_000
 	maxUnknown   = 5_000
@@ -31,8 +34,12 @@ const (
 
 // Recorder holds one peer's records. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
-	started time.Time // All times of records are durations since started.
-	seed    maphash.Seed
+	started     time.Time // All times of records are durations since started.
+	seed        maphash.Seed
+	validTokens []func() []api.TokenName
+
+	tokensMu sync.Mutex
+	tokens   tokenUses
 
 	mu    sync.Mutex
 	byKey map[uint64]*list.Element
@@ -57,12 +64,14 @@ type record struct {
 	requests    int64
 	first, last time.Duration
 	interval    time.Duration // interval is the longest time between two of the requests.
+	tokens      tokenUses     // tokens includes those of earlier runs.
 }
 
-// NewRecorder returns an empty Recorder.
-func NewRecorder() *Recorder {
+// NewRecorder returns an empty Recorder. Each function returns tokens that the peer accepts at the time of the call.
+func NewRecorder(validTokens ...func() []api.TokenName) *Recorder {
 	return &Recorder{
-		started: time.Now(), seed: maphash.MakeSeed(), byKey: map[uint64]*list.Element{},
+		validTokens: validTokens,
+		started:     time.Now(), seed: maphash.MakeSeed(), byKey: map[uint64]*list.Element{},
 		served: pool{capacity: maxServed}, unknown: pool{capacity: maxUnknown}, refused: pool{capacity: maxRefused},
 	}
 }
@@ -86,6 +95,13 @@ func (r *Recorder) poolOf(result api.ClientResult) *pool {
 // Record notes a request. The reason is empty unless the result is a refusal. It does not allocate if the client's
 // previous request had the same result.
 func (r *Recorder) Record(id api.ClientID, result api.ClientResult, reason api.RefusalReason) {
+	r.RecordWithToken(id, result, reason, api.TokenName{})
+}
+
+// RecordWithToken is like Record, for a request that may have had a valid token.
+func (r *Recorder) RecordWithToken(
+	id api.ClientID, result api.ClientResult, reason api.RefusalReason, token api.TokenName,
+) {
 	if r == nil {
 		return
 	}
@@ -93,16 +109,21 @@ func (r *Recorder) Record(id api.ClientID, result api.ClientResult, reason api.R
 	p, key, now := r.poolOf(result), r.key(id), r.elapsed()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	var tokens tokenUses
+	use := tokenUse{name: token, last: now}
 	if e := r.byKey[key]; e != nil {
-		switch old := e.Value.(*record); {
+		old := e.Value.(*record)
+		switch {
 		case now-old.last > maxInterval: // The client starts a new run.
 		case old.result == result && old.reason == reason:
 			old.requests, old.last, old.interval = old.requests+1, now, max(old.interval, now-old.last)
+			old.tokens = old.tokens.with(use, retention)
 			p.records.MoveToFront(e)
 			return
 		case reason.IsNoise() && !old.reason.IsNoise():
 			return // A health check must not hide a real client on the same host.
 		}
+		tokens = old.tokens
 		r.removeLocked(e)
 	}
 	for e := p.records.Back(); e != nil && now-e.Value.(*record).last > retention; e = p.records.Back() {
@@ -115,7 +136,7 @@ func (r *Recorder) Record(id api.ClientID, result api.ClientResult, reason api.R
 	// The strings may be parts of a large request, which they would keep in memory.
 	id.Topic, id.UserAgent = strings.Clone(id.Topic), strings.Clone(id.UserAgent)
 	r.byKey[key] = p.records.PushFront(&record{
-		id: id, result: result, reason: reason, requests: 1, first: now, last: now,
+		id: id, result: result, reason: reason, requests: 1, first: now, last: now, tokens: tokens.with(use, retention),
 	})
 }
 

@@ -29,7 +29,7 @@ const (
 type Query struct {
 	Topic  string           `json:"topic,omitempty"`
 	Result api.ClientResult `json:"result,omitempty"`
-	Part   string           `json:"part,omitempty"` // Part is matched against address, topic and user agent.
+	Part   string           `json:"part,omitempty"` // Part is matched against address, topic, user agent and tokens.
 	// Recent omits the clients that were last seen too long ago to be active.
 	Recent bool `json:"recent,omitempty"`
 	Limit  int  `json:"limit,omitempty"`
@@ -43,17 +43,22 @@ func (q Query) limit() int { return max(1, min(cmp.Or(q.Limit, MaxLimit), MaxLim
 // this peer has refused the client for long enough, and Collect decides the rest.
 type Report struct {
 	api.ClientSource
-	Clients   []api.Client `json:"clients"`
-	Truncated bool         `json:"truncated"`
+	Clients   []api.Client  `json:"clients"`
+	Truncated bool          `json:"truncated"`
+	Tokens    []TokenReport `json:"tokens,omitempty"`
 }
 
 // Report returns the records that match q. It leaves the name of the peer empty.
 func (r *Recorder) Report(q Query) Report {
 	records, now, source := r.snapshot(q)
-	report, part := Report{ClientSource: source}, strings.ToLower(q.Part)
+	report, part := Report{ClientSource: source, Tokens: r.reportTokens()}, strings.ToLower(q.Part)
 	if part != "" {
 		records = slices.DeleteFunc(records, func(c record) bool {
-			return !strings.Contains(strings.ToLower(c.id.Address+"\n"+c.id.Topic+"\n"+c.id.UserAgent), part)
+			texts := []string{c.id.Address, c.id.Topic, c.id.UserAgent}
+			for _, token := range c.describeTokens(now) {
+				texts = append(texts, token.String())
+			}
+			return !strings.Contains(strings.ToLower(strings.Join(texts, "\n")), part)
 		})
 	}
 	slices.SortFunc(records, func(a, b record) int { return compare(a.result, b.result, a.id, b.id) })
@@ -76,10 +81,11 @@ func (r *Recorder) snapshot(q Query) (records []record, now time.Duration, sourc
 	defer r.mu.Unlock()
 	now = r.elapsed()
 	source = api.ClientSource{Coverage: api.CoverageComplete, CoversMS: min(now, window).Milliseconds()}
+	source.TokensCoverMS = new(min(now, tokenRetention).Milliseconds())
 	if q.IDs != nil {
 		for _, id := range q.IDs {
 			if e := r.byKey[r.key(id)]; e != nil && now-e.Value.(*record).last <= retention {
-				records = append(records, *e.Value.(*record))
+				records = append(records, e.Value.(*record).clone())
 			}
 		}
 		return records, now, source
@@ -95,11 +101,25 @@ func (r *Recorder) snapshot(q Query) (records []record, now time.Duration, sourc
 		for e := p.records.Front(); e != nil && now-e.Value.(*record).last <= window; e = e.Next() {
 			c := e.Value.(*record)
 			if (q.Topic == "" || c.id.Topic == q.Topic) && (q.Result == "" || c.result == q.Result) {
-				records = append(records, *c)
+				records = append(records, c.clone())
 			}
 		}
 	}
 	return records, now, source
+}
+
+func (c record) clone() record {
+	c.tokens = slices.Clone(c.tokens)
+	return c
+}
+
+func (c record) describeTokens(now time.Duration) (tokens []api.ClientToken) {
+	for _, use := range c.tokens {
+		if age := now - use.last; age <= retention {
+			tokens = append(tokens, api.ClientToken{TokenName: use.name, LastMS: age.Milliseconds()})
+		}
+	}
+	return tokens
 }
 
 func (c record) describe(now time.Duration) api.Client {
@@ -112,6 +132,7 @@ func (c record) describe(now time.Duration) api.Client {
 		ClientID: c.id, Result: c.result, Reason: c.reason, Requests: c.requests,
 		SinceMS: (now - c.first).Milliseconds(), LastMS: (now - c.last).Milliseconds(), Active: active,
 		Persistent: c.result == api.ResultRefused && !c.reason.IsNoise() && established && active,
+		Tokens:     c.describeTokens(now),
 	}
 }
 

@@ -3,6 +3,7 @@ package auth_test
 import (
 	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
@@ -55,5 +56,20 @@ func TestProxiedRequestIsNotFromTheAdminNetwork(t *testing.T) {
 		if got := a.AdminBy(r); got != want {
 			t.Errorf("with %s: admin by %q, want %q", header, got, want)
 		}
+	}
+}
+
+func TestCheckingATokenDoesNotAllocate(t *testing.T) {
+	secret := strings.Repeat("0123456789abcdef", 4)
+	tokens := []secrets.Token{secrets.NewToken("another-0123456789"), secrets.NewToken(secret)}
+	a := auth.New(auth.Config{Tokens: auth.Tokens{Lookup: func() []secrets.Token { return tokens }}})
+	r := &http.Request{Header: http.Header{"Authorization": {"Bearer " + secret}}}
+	allocations := testing.AllocsPerRun(100, func() {
+		if !a.MayRead(r) {
+			t.Error("the token is refused")
+		}
+	})
+	if allocations > 0 {
+		t.Errorf("got %v allocations", allocations)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
@@ -50,6 +51,19 @@ func (s *Store) addTokens(file File, policy tokenPolicy) func() []secrets.Token 
 		}
 		return t.current()
 	}
+}
+
+// TokenNames returns the names of the valid tokens of all files.
+func (s *Store) TokenNames() (names []api.TokenName) {
+	for _, current := range []func() []secrets.Token{s.AdminTokens, s.WriteTokens, s.LookupTokens} {
+		if current == nil {
+			continue
+		}
+		for _, token := range current() {
+			names = append(names, token.TokenName)
+		}
+	}
+	return names
 }
 
 func (t *tokenFile) current() []secrets.Token { return *t.valid.Load() }
