@@ -46,8 +46,7 @@ x-peer: &peer
   # The same line on each. The node name is the host name.
   command: >-
     /lookupd -bootstrap-expect=3 -join=lookupd-a,lookupd-b,lookupd-c -network-http-address=host=0.0.0.0:4164
-    -peer-tls-cert=/run/secrets/lookupd/peer.pem -peer-tls-key=/run/secrets/lookupd/peer-key.pem
-    -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem -gossip-key-file=/run/secrets/lookupd/gossip.key
+    -secrets-dir=/run/secrets/lookupd
   environment:
     <<: *environment
     # These come from .env or your shell. Without a value there, the peers do not get them.

@@ -210,21 +210,52 @@ func TestHelmOpensNetworkPorts(t *testing.T) {
 	}
 }
 
+func TestHelmNamesTheSecretFilesAsTheImageExpects(t *testing.T) {
+	for tag, knowsDir := range map[string]bool{"": true, "latest": true, "0.10.0": true, "0.6.0": false} {
+		command := render(t, "image.tag="+tag).set.Spec.Template.Spec.Containers[0].Command
+		hasDir := slices.Contains(command, "-secrets-dir=/run/secrets/lookupd")
+		hasFiles := slices.Contains(command, "-gossip-key-file=/run/secrets/lookupd/gossip.key")
+		if hasDir != knowsDir || hasFiles == knowsDir {
+			t.Errorf("with the tag %q, the command is %v", tag, command)
+		}
+	}
+}
+
+// installed has the settings of an installed StatefulSet that make a rollout pause between two pods.
+type installed struct{ minReadySeconds, gracePeriod int }
+
+var (
+	todaysChart   = installed{gracePeriod: 50}
+	releasedChart = installed{minReadySeconds: 35, gracePeriod: 15}
+	// upgradedChart is today's chart after an upgrade from releasedChart.
+	upgradedChart = installed{minReadySeconds: 35, gracePeriod: 50}
+)
+
 // fakeKubeconfig starts a fake API server, and returns its kubeconfig. Its StatefulSet has a pod for each letter:
-// r is ready, d is down, and x has exited because its peer was removed from the cluster.
-func fakeKubeconfig(t *testing.T, pods string) string {
+//
+//	r  is ready
+//	y  has been ready for less than minReadySeconds
+//	o  is ready, but is terminating or has an older revision
+//	d  is down
+//	x  has exited, because its peer was removed from the cluster
+func fakeKubeconfig(t *testing.T, set installed, pods string) string {
 	t.Helper()
+	young, outdated := strings.Count(pods, "y"), strings.Count(pods, "o")
+	ready := strings.Count(pods, "r") + young + outdated
 	responses := map[string]string{
 		"/version": `{"major":"1","minor":"33","gitVersion":"v1.33.0"}`,
 		"/api":     `{"versions":["v1"]}`,
 		"/apis/apps/v1/namespaces/nsq/statefulsets/lookupd": fmt.Sprintf(`{"apiVersion":"apps/v1","kind":"StatefulSet",
-			"spec":{"replicas":%d},"status":{"readyReplicas":%d}}`, len(pods), strings.Count(pods, "r")),
+			"spec":{"replicas":%d,"minReadySeconds":%d,"template":{"spec":{"terminationGracePeriodSeconds":%d}}},
+			"status":{"readyReplicas":%d,"availableReplicas":%d,"updatedReplicas":%d}}`,
+			len(pods), set.minReadySeconds, set.gracePeriod, ready, ready-young, len(pods)-outdated),
 	}
 	statuses := map[rune]string{
 		'r': `"ready":true,"state":{"running":{}},"lastState":{}`,
 		'd': `"ready":false,"state":{"waiting":{}},"lastState":{"terminated":{"exitCode":1}}`,
 		'x': `"ready":false,"state":{"waiting":{}},"lastState":{"terminated":{"exitCode":3}}`,
 	}
+	statuses['y'], statuses['o'] = statuses['r'], statuses['r']
 	responses["/api/v1/namespaces/nsq/services"] = `{"apiVersion":"v1","kind":"ServiceList","items":[]}`
 	for i, pod := range pods {
 		responses[fmt.Sprint("/api/v1/namespaces/nsq/pods/lookupd-", i)] = `{"apiVersion":"v1","kind":"Pod",
@@ -268,7 +299,7 @@ func fakeKubeconfig(t *testing.T, pods string) string {
 
 func TestHelmUpgradeKeepsTheQuorum(t *testing.T) {
 	t.Setenv("KUBECACHEDIR", t.TempDir())
-	const notReady, members = "lookupd peers are ready", "still members of the cluster"
+	const notReady, members, replaced = "lookupd peers are ready", "still members of the cluster", "is being replaced"
 	for _, test := range []struct{ pods, values, refusal string }{
 		{"rrrrr", "replicaCount=7", ""},
 		{"rrrrd", "replicaCount=5", notReady},
@@ -279,12 +310,37 @@ func TestHelmUpgradeKeepsTheQuorum(t *testing.T) {
 		{"ddrrr", "replicaCount=3", members},
 		{"rrrdx", "replicaCount=3", members},
 		{"rrr", "replicaCount=0", members},
+		{"orr", "replicaCount=3", replaced},
+		{"orrxx", "replicaCount=3", replaced},
+		{"yyy", "replicaCount=3", replaced},
 	} {
 		out, err := run(t, "", helm.path(t), "template", chart, "--namespace=nsq", "--set", test.values,
 			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
-			"--kubeconfig", fakeKubeconfig(t, test.pods))
+			"--kubeconfig", fakeKubeconfig(t, releasedChart, test.pods))
 		if (err != nil) != (test.refusal != "") || !strings.Contains(out, test.refusal) {
 			t.Errorf("%+v: %v\n%.500s", test, err, out)
+		}
+	}
+}
+
+// The pods of the released chart stop 3 s after their deletion, so only minReadySeconds lets the nsqds reconnect.
+func TestHelmKeepsMinReadySecondsWhileOldPodsNeedIt(t *testing.T) {
+	t.Setenv("KUBECACHEDIR", t.TempDir())
+	for _, test := range []struct {
+		set  installed
+		pods string
+		want int32
+	}{
+		{releasedChart, "rrr", 35},
+		{upgradedChart, "ood", 35},
+		{upgradedChart, "rrr", 0},
+		{todaysChart, "ood", 0},
+	} {
+		out := helm.output(t, "", "template", chart, "--namespace=nsq", "--set", "skipUpgradeCheck=true",
+			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
+			"--kubeconfig", fakeKubeconfig(t, test.set, test.pods))
+		if got := decodeManifests(t, out).set.Spec.MinReadySeconds; got != test.want {
+			t.Errorf("%+v: minReadySeconds is %d", test, got)
 		}
 	}
 }
@@ -300,7 +356,7 @@ func TestHelmChecksRollbacks(t *testing.T) {
 	for values, want := range hasHook {
 		out := helm.output(t, "", "template", chart, "--namespace=nsq", "--set", values,
 			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
-			"--kubeconfig", fakeKubeconfig(t, "rrr"))
+			"--kubeconfig", fakeKubeconfig(t, todaysChart, "rrr"))
 		if got := strings.Contains(out, hook); got != want {
 			t.Errorf("%s: the chart has the hook: %v, want %v", values, got, want)
 		}

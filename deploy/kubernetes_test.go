@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -94,11 +93,18 @@ func decodeManifests(t *testing.T, documents string) manifests {
 	return m
 }
 
-// Readiness says nothing about nsqds, so only the pause between two pods keeps them connected to a peer.
+// Readiness says nothing about nsqds, so only the pause between two pods keeps them connected to a peer. The preStop
+// hook is the one pause that the rollouts of all versions and node drains respect.
 func TestRolloutLetsTheNSQDsReconnect(t *testing.T) {
-	pause := time.Duration(readManifests(t).set.Spec.MinReadySeconds) * time.Second
-	if pause < health.ReconnectTime {
-		t.Errorf("minReadySeconds is %v, want at least %v", pause, health.ReconnectTime)
+	if pause := signalDelay(t, baseStatefulSet); pause < health.ReconnectTime {
+		t.Errorf("the preStop hook takes %v, want at least %v", pause, health.ReconnectTime)
+	}
+}
+
+// Kubernetes 1.37 begins a rollout by deleting every pod that has been ready for less than minReadySeconds.
+func TestReadyPodsAreAvailableAtOnce(t *testing.T) {
+	if seconds := readManifests(t).set.Spec.MinReadySeconds; seconds != 0 {
+		t.Errorf("minReadySeconds is %d, want 0", seconds)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -113,6 +114,36 @@ func (o operator) startNSQD(t *testing.T, name string, lookupds ...string) nsqd 
 		t.Fatal(err)
 	}
 	return nsqd(p.Status.PodIP)
+}
+
+// socketTable returns the file in which the kernel lists the TCP sockets of the nsqd's pod. nsqd itself does not report
+// its connections to lookupd.
+func (n nsqd) socketTable(t *testing.T) string {
+	t.Helper()
+	paths, _ := filepath.Glob("/proc/[0-9]*/cmdline") // The pattern is valid.
+	for _, path := range paths {
+		command, _ := os.ReadFile(path) // Another process may have exited.
+		if slices.Contains(strings.Split(string(command), "\x00"), "-broadcast-address="+string(n)) {
+			return filepath.Join(filepath.Dir(path), "net/tcp")
+		}
+	}
+	t.Fatalf("no process is the nsqd at %s", n)
+	return ""
+}
+
+// checkConnected fails unless a socket table has an established connection to port 4160.
+func checkConnected(socketTable string) error {
+	const port, established = ":1040", "01" // The kernel prints both in hexadecimal.
+	table, err := os.ReadFile(socketTable)
+	if err != nil {
+		return err
+	}
+	for line := range strings.Lines(string(table)) {
+		if fields := strings.Fields(line); strings.HasSuffix(fields[2], port) && fields[3] == established {
+			return nil
+		}
+	}
+	return errors.New("the nsqd has no peer")
 }
 
 func (n nsqd) publish(topic, message string) error {

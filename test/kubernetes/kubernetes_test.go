@@ -21,12 +21,14 @@ func TestOperations(t *testing.T) {
 	o.follow(t, "Install", 1)
 	o.awaitHealthy(t, 3)
 	o.follow(t, "Install", 3)
-	tr := startTraffic(t, o)
 
-	// Any change of the pod template causes a rolling restart.
+	// Any change of the pod template causes a rolling restart. This one follows the installation at once, and the
+	// traffic starts while the first pod is terminating.
 	o.run(t, helmUpgrade+"--reuse-values --set podAnnotations.rollout=second")
+	t.Logf("the upgrade began %v after lookupd-0 was ready", time.Since(peers(t)["lookupd-0"].readyAt()))
+	tr := startTraffic(t, o)
 	o.awaitHealthy(t, 3)
-	tr.verify(t, newConnections, keptConnections)
+	tr.verify(t, rolloutRoutes...)
 
 	for _, step := range []struct {
 		name     string
@@ -36,6 +38,8 @@ func TestOperations(t *testing.T) {
 		{"Backups", backups, allRoutes},
 		{"ForwardedPort", forwardedPort, allRoutes},
 		{"DeleteLeader", deleteLeader, allRoutes},
+		{"DrainNodes", drainNodes, rolloutRoutes},
+		{"FailedUpgrade", failedUpgrade, allRoutes},
 		{"Scale", scale, []route{peerNames}},
 		{"ReplaceDisk", replaceDisk, allRoutes},
 		{"NoQuorumStale", noQuorumStale, nil},
@@ -92,6 +96,44 @@ func latest(a, b time.Time) time.Time {
 }
 
 func deleteLeader(t *testing.T, o operator, _ *traffic) { restart(t, o, o.leader(t)) }
+
+// drainNodes drains one node after another, as fast as the disruption budget allows. The nsqds stay where they are.
+func drainNodes(t *testing.T, o operator, _ *traffic) {
+	const drain = "kubectl drain --pod-selector=app.kubernetes.io/name=lookupd "
+	before := peers(t)
+	first, second := before["lookupd-0"].Spec.NodeName, before["lookupd-1"].Spec.NodeName
+
+	// A terminating pod is still ready, but no other one may follow it.
+	o.start(t, drain+first)
+	eventually(t, healthyTimeout, func() error {
+		if peers(t)["lookupd-0"].Metadata.DeletionTimestamp.IsZero() {
+			return errors.New("lookupd-0 has not been evicted")
+		}
+		return nil
+	})
+	o.refused(t, helmUpgrade+"--reuse-values --set podAnnotations.rollout=refused", "is being replaced")
+	o.refused(t, drain+"--timeout=5s "+second, "disruption budget")
+
+	for _, node := range []string{first, second, before["lookupd-2"].Spec.NodeName} {
+		o.run(t, drain+node)
+		o.run(t, "kubectl uncordon "+node)
+	}
+	for name, p := range peers(t) {
+		if p.Metadata.UID == before[name].Metadata.UID {
+			t.Errorf("%s has not been replaced", name)
+		}
+	}
+}
+
+// failedUpgrade shows that Helm ends a stuck rollout by itself, and that only its first pod is affected.
+func failedUpgrade(t *testing.T, o operator, _ *traffic) {
+	others := peers(t)
+	delete(others, "lookupd-2")
+	o.refused(t, helmUpgrade+"--reuse-values --set 'extraArgs={-mistyped}' --rollback-on-failure --timeout=1m",
+		"has been rolled back")
+	o.awaitHealthy(t, 3)
+	checkNotRestarted(t, others)
+}
 
 // setRepairChannels must precede a step that replaces all pods at once. Their names then lead to the old addresses for
 // a while, so the nsqds cannot fetch the channels of new topics, and the default repair covers only starting nsqds.
@@ -200,7 +242,7 @@ func survivor(t *testing.T) string {
 func noQuorumError(t *testing.T, o operator, tr *traffic) {
 	o.run(t, helmUpgrade+"--reuse-values --set onNoQuorum=")
 	o.awaitHealthy(t, 3)
-	tr.verify(t, newConnections, keptConnections)
+	tr.verify(t, rolloutRoutes...)
 	withoutQuorum(t, o, func() {
 		o.run(t, "kubectl -n nsq wait --for=condition=Ready=false pod/lookupd-0")
 		if err := lookUp(lookupdClient, survivor(t), ordersTopic); !errors.Is(err, unavailable) {
@@ -233,8 +275,8 @@ func recoverFromTwoLostVolumes(t *testing.T, o operator, tr *traffic) {
 	o.follow(t, "Recover from a lost majority", 0, 1, 2)
 }
 
-// The cluster keeps its data from the latest release's chart and image, through an upgrade and HTTPS, to a new
-// installation.
+// The cluster keeps its data from the latest release's chart and image, through an upgrade, a rollback and HTTPS, to a
+// new installation.
 func TestUpgrade(t *testing.T) {
 	o := newOperator(t)
 	o.logPeersOnFailure(t)
@@ -243,12 +285,16 @@ func TestUpgrade(t *testing.T) {
 	o.awaitHealthy(t, 3)
 	tr := startTraffic(t, o)
 
-	o.run(t, helmUpgrade+"--reuse-values --set image.tag=")
-	o.awaitHealthy(t, 3)
-	tr.verify(t)
+	// The released chart has minReadySeconds, so the upgrade check refuses while its pods are new.
+	o.run(t, "kubectl -n nsq wait --timeout=2m --for=jsonpath={.status.availableReplicas}=3 statefulset/lookupd")
+	for _, command := range []string{helmUpgrade + "--reuse-values --set image.tag=", "helm rollback -n nsq lookupd"} {
+		o.run(t, command)
+		o.awaitHealthy(t, 3)
+		tr.verify(t, rolloutRoutes...)
+	}
 	tr.stop()
 
-	o.run(t, "helm uninstall -n nsq lookupd; kubectl -n nsq wait --for=delete pod "+allPeers)
+	o.run(t, "helm uninstall -n nsq lookupd; kubectl -n nsq wait --timeout=2m --for=delete pod "+allPeers)
 	o.follow(t, "Install", 1)
 	o.awaitHealthy(t, 3)
 	o.follow(t, "HTTPS", 0)

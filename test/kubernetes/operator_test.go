@@ -157,6 +157,7 @@ type pod struct {
 	Metadata struct {
 		Name, UID         string
 		CreationTimestamp time.Time
+		DeletionTimestamp time.Time
 	}
 	Spec   struct{ NodeName string }
 	Status struct {

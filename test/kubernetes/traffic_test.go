@@ -22,16 +22,21 @@ const ordersTopic = "orders"
 // two of its 15 s heartbeats to reconnect.
 const clientTimeout = 90 * time.Second
 
-// route is a way in which a consumer reaches lookupd.
+// route is a way in which a client reaches lookupd.
 type route string
 
 const (
 	newConnections  route = "the Service, on new connections"
 	keptConnections route = "the Service, on kept connections"
 	peerNames       route = "the names of all peers, in turn"
+	nsqdConnections route = "an nsqd's connections, of which it needs one"
 )
 
-var allRoutes = []route{newConnections, keptConnections, peerNames}
+var (
+	allRoutes = []route{newConnections, keptConnections, peerNames, nsqdConnections}
+	// rolloutRoutes survive a restart of one pod after another. DNS may have old addresses for the names of the peers.
+	rolloutRoutes = []route{newConnections, keptConnections, nsqdConnections}
+)
 
 // traffic uses the cluster as an application would, and records what it was promised.
 type traffic struct {
@@ -43,7 +48,7 @@ type traffic struct {
 	writing sync.Mutex
 
 	mu       sync.Mutex
-	lookups  map[route]int
+	attempts map[route]int
 	failures map[route][]error
 	created  []string        // topics that lookupd has acknowledged, and that no nsqd has
 	firsts   map[string]nsqd // topics whose only message an nsqd has accepted
@@ -53,7 +58,7 @@ type traffic struct {
 // startTraffic starts two nsqds, their publishers and their consumers.
 func startTraffic(t *testing.T, o operator) *traffic {
 	t.Helper()
-	tr := &traffic{lookups: map[route]int{}, failures: map[route][]error{}, firsts: map[string]nsqd{}}
+	tr := &traffic{attempts: map[route]int{}, failures: map[route][]error{}, firsts: map[string]nsqd{}}
 	for _, name := range []string{"nsqd-0", "nsqd-1"} {
 		tr.nsqds = append(tr.nsqds, o.startNSQD(t, name, peerAddresses(4160)...))
 	}
@@ -97,6 +102,10 @@ func startTraffic(t *testing.T, o operator) *traffic {
 		first := i % len(addresses)
 		tr.lookUp(peerNames, impatient, slices.Concat(addresses[first:], addresses[:first])...)
 	})
+	for _, n := range tr.nsqds {
+		sockets := n.socketTable(t)
+		every(200*time.Millisecond, func(int) { tr.record(nsqdConnections, checkConnected(sockets)) })
+	}
 	every(100*time.Millisecond, tr.publishOrder)
 	every(500*time.Millisecond, tr.createTopic)
 	every(2*time.Second, tr.publishFirst)
@@ -132,8 +141,13 @@ func (tr *traffic) lookUp(r route, client *http.Client, addresses ...string) {
 			break
 		}
 	}
+	tr.record(r, err)
+}
+
+// record counts an attempt to use a route, and its failure.
+func (tr *traffic) record(r route, err error) {
 	tr.locked(func() {
-		tr.lookups[r]++
+		tr.attempts[r]++
 		if err != nil {
 			tr.failures[r] = append(tr.failures[r], fmt.Errorf("%s: %w", time.Now().Format("15:04:05.000"), err))
 		}
@@ -173,7 +187,7 @@ func (tr *traffic) publishFirst(i int) {
 	})
 }
 
-// verify fails the test if a registration or a message is lost, or if a lookup on one of these routes has failed
+// verify fails the test if a registration or a message is lost, or if one of these routes has failed
 // since the last call. It returns once all routes work.
 func (tr *traffic) verify(t *testing.T, flawless ...route) {
 	t.Helper()
@@ -213,15 +227,15 @@ func (tr *traffic) verify(t *testing.T, flawless ...route) {
 		t.Logf("%d acknowledged topics are there, and the first messages of %d new ones", len(created), len(firsts))
 		for _, r := range allRoutes {
 			failures := tr.failures[r]
-			t.Logf("%d of %d lookups failed at %s", len(failures), tr.lookups[r], r)
+			t.Logf("%d of %d attempts failed at %s", len(failures), tr.attempts[r], r)
 			if slices.Contains(flawless, r) && len(failures) > 0 {
-				t.Errorf("no lookup may fail at %s:\n%v", r, errors.Join(failures[:min(len(failures), 5)]...))
+				t.Errorf("no attempt may fail at %s:\n%v", r, errors.Join(failures[:min(len(failures), 5)]...))
 			}
 		}
 		if refusals := append(tr.orders.Errors(), tr.refusals...); len(refusals) > 0 {
 			t.Errorf("nsqd has refused %d messages: %v", len(refusals), refusals[0])
 		}
-		clear(tr.lookups)
+		clear(tr.attempts)
 		clear(tr.failures)
 		tr.refusals = nil
 	})

@@ -35,8 +35,8 @@ repairChannels: false
 # case.
 waitForCommit:
 
-# "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum. It also
-# fails, as does "helm rollback", if it would delete a peer that is still a member of the cluster.
+# "helm upgrade" fails while a peer is not ready or is being replaced, because the rollout could then lose the
+# quorum. It also fails, as does "helm rollback", if it would delete a peer that is still a member of the cluster.
 # Set this to true for an upgrade that is the repair, and back to false afterwards.
 skipUpgradeCheck: false
 

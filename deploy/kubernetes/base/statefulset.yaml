@@ -10,8 +10,6 @@ spec:
   podManagementPolicy: Parallel
   # An update still restarts one peer at a time, and waits until it is ready.
   updateStrategy: {type: RollingUpdate}
-  # The nsqds need 30 s to reconnect. With a shorter pause, a rollout would leave them without any peer.
-  minReadySeconds: 35
   selector:
     matchLabels: {app.kubernetes.io/name: lookupd}
   template:
@@ -22,7 +20,7 @@ spec:
       # A Service called lookupd would set LOOKUPD_PORT and other variables in each pod.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 50
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -49,10 +47,7 @@ spec:
             - -broadcast-address=$(POD_NAME).lookupd-peers.$(POD_NAMESPACE).svc
             # DNS may still return the previous IP address for that name.
             - -gossip-advertise-address=$(POD_IP)
-            - -peer-tls-cert=/run/secrets/lookupd/peer.pem
-            - -peer-tls-key=/run/secrets/lookupd/peer-key.pem
-            - -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem
-            - -gossip-key-file=/run/secrets/lookupd/gossip.key
+            - -secrets-dir=/run/secrets/lookupd
           envFrom:
             - configMapRef: {name: lookupd-env}
           env:
@@ -70,8 +65,9 @@ spec:
             - {name: peer, containerPort: 4162}
             - {name: gossip, containerPort: 4163}
             - {name: gossip-udp, containerPort: 4163, protocol: UDP}
-          # The peer keeps serving until every node has taken it out of the Services.
-          lifecycle: {preStop: {sleep: {seconds: 3}}}
+          # The peer keeps serving until the nsqds have reconnected to the one that was restarted before it.
+          # Do not use minReadySeconds for that: node drains ignore it, and Kubernetes 1.37 may delete all pods at once.
+          lifecycle: {preStop: {sleep: {seconds: 35}}}
           # So that "kubectl describe pod" shows why it ended.
           terminationMessagePolicy: FallbackToLogsOnError
           # lookupd loads its state before it listens.

@@ -12,8 +12,17 @@ spec:
   podManagementPolicy: Parallel
   # An update still restarts one peer at a time, and waits until it is ready.
   updateStrategy: {type: RollingUpdate}
-  # The nsqds need 30 s to reconnect. With a shorter pause, a rollout would leave them without any peer.
-  minReadySeconds: 35
+  {{- /*
+  The pause between two pods is their preStop hook. The pods of chart 0.6.0 have a short one, and rely on
+  minReadySeconds instead, so the installed value stays while any of them may be left.
+  */}}
+  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- $stopsEarly := lt (int .spec.template.spec.terminationGracePeriodSeconds) 50 }}
+  {{- $hasOlderPods := lt (int (.status).updatedReplicas) (int .spec.replicas) }}
+  {{- if and .spec.minReadySeconds (or $stopsEarly $hasOlderPods) }}
+  minReadySeconds: {{ .spec.minReadySeconds }}
+  {{- end }}
+  {{- end }}
   selector:
     matchLabels: {{ include "labels" . }}
   template:
@@ -25,7 +34,7 @@ spec:
       # A Service called lookupd would set LOOKUPD_PORT and other variables in each pod.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 50
       securityContext: {{- include "podSecurityContext" . | nindent 8 }}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -47,10 +56,15 @@ spec:
             - -broadcast-address=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc
             # DNS may still return the previous IP address for that name.
             - -gossip-advertise-address=$(POD_IP)
+            {{- /* A release may be pinned to an image that does not know -secrets-dir. */}}
+            {{- if regexMatch `^v?0\.[0-6]\.` (toString .Values.image.tag) }}
             - -peer-tls-cert=/run/secrets/lookupd/peer.pem
             - -peer-tls-key=/run/secrets/lookupd/peer-key.pem
             - -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem
             - -gossip-key-file=/run/secrets/lookupd/gossip.key
+            {{- else }}
+            - -secrets-dir=/run/secrets/lookupd
+            {{- end }}
             {{- with .Values.onNoQuorum }}
             - -on-no-quorum={{ . }}
             {{- end }}
@@ -94,8 +108,9 @@ spec:
             - {name: gossip, containerPort: 4163}
             - {name: gossip-udp, containerPort: 4163, protocol: UDP}
           {{- if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
-          # The peer keeps serving until every node has taken it out of the Services.
-          lifecycle: {preStop: {sleep: {seconds: 3}}}
+          # The peer keeps serving until the nsqds have reconnected to the one that was restarted before it.
+          # Do not use minReadySeconds for that: node drains ignore it, and Kubernetes 1.37 may delete all pods at once.
+          lifecycle: {preStop: {sleep: {seconds: 35}}}
           {{- end }}
           # So that "kubectl describe pod" shows why it ended.
           terminationMessagePolicy: FallbackToLogsOnError

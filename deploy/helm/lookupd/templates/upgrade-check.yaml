@@ -24,5 +24,13 @@
 {{- if lt $ready $needed }}
 {{- fail (printf "only %d of %d lookupd peers are ready, so restarting another one could lose the quorum. Repair the cluster first (lookupctl check), %s" $ready $needed $override) }}
 {{- end }}
+
+{{- /*
+A terminating pod is still ready, but does not count as updated. With minReadySeconds, a pod that has just become ready
+is not available yet, and Kubernetes 1.37 deletes all such pods at once.
+*/}}
+{{- if or (lt (int (.status).updatedReplicas) $replicas) (lt (int (.status).availableReplicas) $ready) }}
+{{- fail (printf "a lookupd peer is being replaced or has just started, so restarting another one could lose the quorum. Wait until the rollout or the drain has ended and retry, %s" $override) }}
+{{- end }}
 {{- end }}
 {{- end }}
