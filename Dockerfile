@@ -20,9 +20,10 @@ VOLUME /data
 # V1, HTTP, peers, gossip
 EXPOSE 4160 4161 4162 4163 4163/udp
 
-# Whether this peer itself serves, not how the cluster is: to restart it mends the former alone.
+# The check passes while this peer serves or only waits for absent ones, because a restart brings no other peer back.
+# Once it has found them, the retries leave it time to catch up and to become a voter.
 # The check finds the daemon's -http-address in LOOKUPD_DATA_PATH.
-HEALTHCHECK --interval=5s --timeout=6s --start-period=15s --retries=3 CMD ["/lookupctl", "check", "--local", "--quiet"]
+HEALTHCHECK --interval=5s --timeout=6s --start-period=15s --retries=6 CMD ["/lookupctl", "check", "--local", "--quiet"]
 
 # No ENTRYPOINT: as with NSQ's image, the command names the program.
 CMD ["/lookupd"]

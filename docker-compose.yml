@@ -56,6 +56,8 @@ x-peer: &peer
     LOOKUPD_WAIT_FOR_COMMIT:
   depends_on:
     secrets-mount-point: {condition: service_completed_successfully}
+  # Unlike the image's check, this one fails until the cluster has formed, so "up --wait" and the nsqds wait for that.
+  healthcheck: {test: [CMD, /lookupctl, status, --local, --quiet]}
   read_only: true
   stop_grace_period: 10s
 

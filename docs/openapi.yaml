@@ -992,7 +992,10 @@ paths:
           allowEmptyValue: true
           schema: {type: string}
           description: If present, fail without a quorum even with `-on-no-quorum=stale`.
-        - {name: exclude, in: query, schema: {type: string, enum: [quorum]}, description: Ignore a lost quorum.}
+        - name: exclude
+          in: query
+          schema: {type: string, enum: [quorum, waiting]}
+          description: Ignore a lost quorum, or that a starting peer waits for absent ones. It may be repeated.
       responses: &readyzResponses
         "200":
           description: The peer is ready. The body has a line for each check.

@@ -157,6 +157,7 @@ func (n *fakeNode) ID() registry.NodeID                   { return n.id }
 func (n *fakeNode) Leader() string                        { return *n.leader.Load() }
 func (n *fakeNode) UnavailableFor() time.Duration         { return time.Duration(n.lost.Load()) }
 func (n *fakeNode) IsSidelined(context.Context) bool      { return n.sidelined }
+func (n *fakeNode) AwaitsPeers() bool                     { return false }
 func (n *fakeNode) Joining() bool                         { return n.joining }
 func (n *fakeNode) Works() error                          { return n.stuck }
 func (n *fakeNode) Alive() error                          { return n.dead }

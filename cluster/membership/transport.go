@@ -29,6 +29,9 @@ const (
 // errNoGossip means that a dialed address is probably another port than the gossip port. A frozen peer causes it too.
 var errNoGossip = errors.New("it accepts connections, but does not respond to gossip")
 
+// errNotConnected begins the error of a dial that has reached no program.
+var errNotConnected = errors.New("cannot connect")
+
 // transport is the gossip port. It passes inbound connections through Config.WrapInbound, and makes each outbound one a
 // dialedConn. While Config.RefuseAll is true, it lets nothing from outside reach memberlist.
 type transport struct {
@@ -156,7 +159,7 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	}
 	conn, err := t.cfg.Stack.Dial(context.Background(), net.Dialer{Timeout: timeout}, "tcp", address)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", errNotConnected, err)
 	}
 	return &dialedConn{Conn: conn}, nil
 }

@@ -141,7 +141,7 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 func TestNagiosGetsOneStatusLineUnlessQuiet(t *testing.T) {
 	t.Parallel()
 	down := testutil.FreeAddress(t)
-	ready := peer(t, http.StatusOK, map[string]any{"/readyz?exclude=quorum": "ready"})
+	ready := peer(t, http.StatusOK, map[string]any{"/readyz?exclude=quorum&exclude=waiting": "ready"})
 	warning := peer(t, http.StatusOK, map[string]any{"/v1/check": checked(api.LevelWarn), "/v1/status": api.Status{}})
 	for _, test := range []struct {
 		args, address string

@@ -90,7 +90,9 @@ func TestRecordThatIsAPipeIsIgnored(t *testing.T) {
 
 func TestLocalChecksFindThePeerByItsDataDirectory(t *testing.T) {
 	t.Parallel()
-	readyz := func(status int) string { return peer(t, status, map[string]any{"/readyz?exclude=quorum": ""}) }
+	readyz := func(status int) string {
+		return peer(t, status, map[string]any{"/readyz?exclude=quorum": "", "/readyz?" + healthCheckQuery: ""})
+	}
 	ready, notReady := readyz(http.StatusOK), readyz(http.StatusServiceUnavailable)
 	data := dataPathOf(t, ready)
 	for name, test := range map[string]struct {
