@@ -117,8 +117,9 @@ func TestPublicFieldsOfTheStatus(t *testing.T) {
 		"peers.security.certificates":     "setting ends lifetime_ms expiring_ca doubtful_ca missing_host",
 		"peers.security.file_errors":      "setting error",
 		"peers.security.superseded_files": "setting error",
-		"peers.security.local_access":     "loopback_admin sandbox readable_token_files local_token_error admin_token_file",
-		"peers.security.doubtful_tokens":  "setting line",
+		"peers.security.local_access": "loopback_admin sandbox readable_token_files local_token_error " +
+			"admin_token_file",
+		"peers.security.doubtful_tokens": "setting line",
 	})
 	private := paths(map[string]string{ // These include all fields below them.
 		"":              "lost gaps pauses",
