@@ -36,7 +36,7 @@ func Check(path string) error {
 	return cmp.Or(
 		dirError(path, checkWritable(path)), d.checkFile(lockFile), d.checkFile(identityFile+tempSuffix),
 		d.checkSubdir(raftDir), d.checkFile(raftDir, logFile), d.checkLogExists(id),
-		d.checkSubdir(raftDir, snapshotsDir), d.checkSnapshotsMovable(), d.checkRemovable(stateDir),
+		d.checkSubdir(raftDir, snapshotsDir), d.checkSnapshotsUsable(), d.checkRemovable(stateDir),
 	)
 }
 
@@ -121,7 +121,7 @@ func (d *Dir) checkFile(elem ...string) error {
 	return dirError(d.named(elem...), ignoreMissing(err))
 }
 
-// checkSubdir refuses anything but a writable directory, if it exists.
+// checkSubdir refuses anything but a readable directory, if it exists.
 func (d *Dir) checkSubdir(elem ...string) error {
 	path := d.named(elem...)
 	info, err := os.Lstat(d.Path(elem...))
@@ -133,7 +133,11 @@ func (d *Dir) checkSubdir(elem ...string) error {
 	case !info.IsDir():
 		return fmt.Errorf("%s: %w", path, ErrNotDirectory)
 	}
-	return dirError(path, checkWritable(d.Path(elem...)))
+	dir, err := os.Open(d.Path(elem...))
+	if err == nil {
+		err = dir.Close()
+	}
+	return dirError(path, err)
 }
 
 // checkLogExists returns ErrLogMissing if raft has run under id, and its log is missing or empty.
@@ -146,20 +150,29 @@ func (d *Dir) checkLogExists(id Identity) error {
 	return nil
 }
 
-// checkSnapshotsMovable covers the snapshots that a start deletes or moves aside: those that are unfinished, and those
-// that it cannot read.
-func (d *Dir) checkSnapshotsMovable() error {
-	finished, unfinished, _ := d.snapshotDirs() // checkSubdir reports the errors.
+// checkSnapshotsUsable covers the directory of the snapshots, and those in it that a start deletes or moves aside: the
+// unfinished ones, and those that it cannot read.
+func (d *Dir) checkSnapshotsUsable() error {
+	finished, unfinished, err := d.snapshotDirs()
+	if err != nil {
+		return nil // It is missing, or checkSubdir reports the error.
+	}
+	if err := checkWritable(d.Path(raftDir, snapshotsDir)); err != nil {
+		return dirError(d.named(raftDir, snapshotsDir), err)
+	}
 	for _, name := range unfinished {
 		if err := d.checkRemovable(raftDir, snapshotsDir, name); err != nil {
 			return err
 		}
 	}
+	raftErr := d.checkRemovable(raftDir) // They are moved to a new directory there.
 	for _, name := range finished {
-		if err := d.checkRemovable(raftDir, snapshotsDir, name); err != nil {
-			if _, unreadable := d.readMeta(name); unreadable != nil {
-				return err
-			}
+		err := cmp.Or(raftErr, d.checkRemovable(raftDir, snapshotsDir, name))
+		if err == nil {
+			continue
+		}
+		if _, unreadable := d.readMeta(name); unreadable != nil {
+			return err
 		}
 	}
 	return nil

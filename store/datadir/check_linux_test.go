@@ -136,6 +136,15 @@ func TestCheckAgreesWithAStartAboutPermissions(t *testing.T) {
 	}
 }
 
+func TestPeerStartsAlthoughItCannotCreateFilesBesideItsLog(t *testing.T) {
+	path := t.TempDir() + "/data"
+	must(t, tryStart(path))
+	must(t, os.Chmod(path+"/raft", 0o500))
+	t.Cleanup(func() { must(t, os.Chmod(path+"/raft", 0o700)) })
+	dropCapabilities(t)
+	must(t, errors.Join(datadir.Check(path), datadir.CheckWrite(path), tryStart(path)))
+}
+
 func tryStart(path string) error {
 	d, err := datadir.Open(path)
 	if err != nil {

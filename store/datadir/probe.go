@@ -12,10 +12,10 @@ import (
 // ErrWriteFailed means that a real write to the data directory has failed.
 var ErrWriteFailed = errors.New("a test write failed")
 
-// CheckWrite writes one block where the data directory at path has or would have its log, and waits for the disk. Only
-// that reveals an exhausted quota, or a file system that an error has stopped. It leaves no file behind.
+// CheckWrite writes one block where the data directory at path has or would have its snapshots, and waits for the disk.
+// Only that reveals an exhausted quota, or a file system that an error has stopped. It leaves no file behind.
 func CheckWrite(path string) error {
-	return dirError(path, probe(nearestExisting(filepath.Join(path, raftDir))))
+	return dirError(path, probe(nearestExisting(filepath.Join(path, raftDir, snapshotsDir))))
 }
 
 // IsDiskFull reports whether err is that of a test write which has found no space.
