@@ -3,12 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"strings"
 
 	"github.com/lookupd/lookupd/cmd/internal/localpeer"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/values"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
 // host tells where the peer on this host has its data directory, in which it records its HTTP address.
@@ -45,7 +47,9 @@ func (e *env) findOwnPeer(ctx context.Context) {
 	dataPath, forService := e.host.peerDataPath()
 	recorded, err := localpeer.LoadAddress(dataPath)
 	e.lookupd.TrustOwnHost(recorded)
-	if err != nil || e.addressGiven || e.addressInEnv || recorded.String() == e.lookupd.Addresses[0] {
+	// The record outlasts the peer, and another cluster may have taken its port since.
+	isRunning := err == nil && errors.Is(datadir.CheckUnlocked(dataPath, 0), datadir.ErrLocked)
+	if !isRunning || e.addressGiven || e.addressInEnv || recorded.String() == e.lookupd.Addresses[0] {
 		return
 	}
 	if !forService {

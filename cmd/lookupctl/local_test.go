@@ -12,12 +12,16 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
-// dataPathOf returns a data directory in which a peer has recorded the address.
+// dataPathOf returns the data directory of a running peer that has recorded the address.
 func dataPathOf(t *testing.T, address string) string {
 	t.Helper()
 	data := t.TempDir()
+	dir, err := datadir.OpenByName(data)
+	must(t, err)
+	t.Cleanup(func() { must(t, dir.Close()) })
 	must(t, os.Mkdir(filepath.Join(data, "state"), 0o700))
 	must(t, os.WriteFile(filepath.Join(data, "state", "http-address"), []byte(address+"\n"), 0o600))
 	return data
@@ -42,7 +46,8 @@ func TestServiceGetsWhatNoServerAtTheDefaultAddressWouldServe(t *testing.T) {
 	const service, moved, container = "192.0.2.1:4261", "192.0.2.1:4361", "192.0.2.1:4461"
 	unit, elsewhere, own := dataPathOf(t, service), dataPathOf(t, moved), dataPathOf(t, container)
 	settings := saveFile(t, []byte("#LOOKUPD_DATA_PATH=/a\n LOOKUPD_DATA_PATH = '"+elsewhere+"' \nLOOKUPD_JOIN=a b\n"))
-	nothing := testutil.FreeAddress(t)
+	nothing, stopped := testutil.FreeAddress(t), dataPathOf(t, service)
+	must(t, os.Remove(stopped+"/LOCK"))
 	dev := peer(t, http.StatusOK, map[string]any{api.PathLivez: ""})
 	proxy := peer(t, http.StatusBadGateway, map[string]any{api.PathLivez: ""})
 	nsqlookupd := peer(t, http.StatusNotFound, map[string]any{api.PathLivez: api.Error{Message: api.CodeNotFound}})
@@ -51,6 +56,7 @@ func TestServiceGetsWhatNoServerAtTheDefaultAddressWouldServe(t *testing.T) {
 		atDefault, want, wantNames string
 	}{
 		"no service":            {host{unitDataPath: t.TempDir()}, nothing, nothing, nothing},
+		"stopped":               {host{unitDataPath: stopped}, nothing, nothing, nothing},
 		"alone":                 {host{unitDataPath: unit}, nothing, service, service},
 		"beside dev":            {host{unitDataPath: unit}, dev, dev, dev},
 		"beside a proxy":        {host{unitDataPath: unit}, proxy, proxy, proxy},
