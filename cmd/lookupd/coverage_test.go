@@ -71,6 +71,16 @@ func TestRestartBehindANewFirewallCausesNoWarning(t *testing.T) {
 		a.wantCoverageLevels(time.Second, api.LevelUnknown)
 		a.wantCoverageLevels(30*time.Second, api.LevelOK, api.LevelUnknown)
 		a.awaitRule("coverage", api.LevelOK, "a, b, c cannot reach the HTTP port of "+string(n.ID()))
+
+		// A new connection of the nsqd proves nothing about its HTTP port.
+		c.peers[2].stop()
+		c.peers[2].start()
+		for range 100 {
+			time.Sleep(500 * time.Millisecond)
+			if len(a.problems("coverage")) == 0 {
+				t.Fatal("the rule passes while no peer reaches the nsqd")
+			}
+		}
 	})
 }
 

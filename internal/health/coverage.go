@@ -12,7 +12,7 @@ import (
 
 var coverageRule = rule{
 	name: "coverage", run: checkCoverage, needs: needs{repairAttempts}, readsRegistry: true,
-	passed:   "every voter has reached every nsqd, as channel repair requires",
+	passed:   "every voter has reached every nsqd that it has tried, as channel repair requires",
 	redacted: "channel repair does not cover an nsqd",
 }
 
