@@ -257,6 +257,18 @@ func TestAnotherDataPathHoldsUpARestart(t *testing.T) {
 	}
 }
 
+func TestRelativeDataPathOutlastsTheWorkingDirectory(t *testing.T) {
+	dir := t.TempDir()
+	noError(t, os.Mkdir(dir+"/release", 0o700))
+	t.Chdir(dir + "/release")
+	cfg, err := config.Parse([]string{"-data-path", "../data"}, nil)
+	noError(t, err)
+	data, err := datadir.Open(cfg.DataPath)
+	noError(t, errors.Join(err, os.Remove(dir+"/release")))
+	defer data.Close()
+	noError(t, cfg.Preflight(hostEnvironment().stack, &config.Running{Config: cfg, Dir: data}))
+}
+
 func (p *testPeer) wantRestartAllowedFor(duration time.Duration) {
 	p.t.Helper()
 	for range duration / (250 * time.Millisecond) {

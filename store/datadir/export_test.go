@@ -15,6 +15,3 @@ func CheckLogOf(id Identity, l *raftlog.Log, snapshot raftlog.Position) error {
 func Record(data json.RawMessage) ([]byte, error) {
 	return json.Marshal(record{recordFormat, raftlog.Checksum(data), data})
 }
-
-// Named returns the path by which the directory was opened.
-func (d *Dir) Named() string { return d.named() }

@@ -72,6 +72,9 @@ func (d *Dir) Path(elem ...string) string {
 	return d.named(elem...)
 }
 
+// Named returns the absolute path by which the directory was opened.
+func (d *Dir) Named() string { return d.path }
+
 // named returns the path of elem for messages, below the name by which the directory was opened.
 func (d *Dir) named(elem ...string) string {
 	return filepath.Join(append([]string{d.path}, elem...)...)

@@ -32,7 +32,9 @@ func (cfg *Config) Preflight(stack netstack.Stack, running *Running) error {
 	readsContents := false
 	switch {
 	case running != nil:
-		if path != running.Config.DataPath && !running.Dir.IsAt(path) {
+		if path == running.Config.DataPath {
+			path = running.Dir.Named() // A deployment may have deleted the working directory since the start.
+		} else if !running.Dir.IsAt(path) {
 			return errOtherData
 		}
 		held = running.Config.listenAddresses()
