@@ -58,6 +58,10 @@ func (e *env) findOwnPeer(ctx context.Context) {
 			return
 		case client.OtherNSQ:
 			e.nsqlookupd = new(*e.lookupd)
+			e.lookupd.OnWrite = func() {
+				e.out.NoteOnce("peer", "This goes to the peer at "+recorded.String()+
+					", and not to the nsqlookupd at "+e.nsqlookupd.First()+".")
+			}
 		case client.NoServer:
 		}
 	}

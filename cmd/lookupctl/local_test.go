@@ -74,6 +74,19 @@ func TestServiceGetsWhatNoServerAtTheDefaultAddressWouldServe(t *testing.T) {
 	}
 }
 
+func TestChangeBesideAnNSQLookupdNamesItsServer(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{"POST /topic/create": ""})
+	nsqlookupd := peer(t, http.StatusNotFound, map[string]any{api.PathLivez: api.Error{Message: api.CodeNotFound}})
+	e := envOn(t, host{unitDataPath: dataPathOf(t, p.address)}, nsqlookupd)
+	var notes strings.Builder
+	e.out.Err = &notes
+	_, err := e.lookupd.Do(t.Context(), http.MethodPost, "/topic/create", nil)
+	if err != nil || !strings.Contains(notes.String(), "the peer at "+p.address) {
+		t.Errorf("the notes are %q: %v", &notes, err)
+	}
+}
+
 func TestRecordedAddressGetsNoTokenOfTheUser(t *testing.T) {
 	t.Parallel()
 	p := newFakePeer(t, map[string]any{"GET " + api.PathConfig: api.Error{}})
