@@ -87,7 +87,8 @@ func explainTLS(err error) error {
 		if record.Conn != nil {
 			_, _ = record.Conn.Write([]byte(certificateRequired)) // The other side learns why, if it still listens.
 		}
-		return fmt.Errorf("%w: the other peer has no certificate: start it with -peer-tls-cert or -secrets-dir", ErrCertificate)
+		return fmt.Errorf("%w: the other peer has no certificate: start it with -peer-tls-cert or -secrets-dir",
+			ErrCertificate)
 	}
 	return fmt.Errorf("%w: %w", ErrHandshake, err)
 }

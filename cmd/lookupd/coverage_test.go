@@ -25,7 +25,7 @@ func (p *testPeer) wantCoverageLevels(period time.Duration, levels ...api.Level)
 }
 
 func TestCheckWarnsIfTheDefaultRepairDependsOnTheLeader(t *testing.T) {
-	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+	runCluster(t, 3, func(_ *testing.T, c *testCluster) {
 		a, n := c.peers[0], c.newNSQD("nsqd")
 		c.CutPort(n.Host, 4151, c.peers[2].Host)
 		n.Start()
@@ -36,7 +36,7 @@ func TestCheckWarnsIfTheDefaultRepairDependsOnTheLeader(t *testing.T) {
 }
 
 func TestFirewalledNSQDsAreOnlyANoteWhileTheyStartAndStop(t *testing.T) {
-	runCluster(t, 3, func(t *testing.T, c *testCluster) {
+	runCluster(t, 3, func(_ *testing.T, c *testCluster) {
 		a := c.peers[0]
 		a.wantCoverageLevels(2*time.Second, api.LevelOK)
 		first, second := c.newNSQD("nsqd1"), c.newNSQD("nsqd2", a)

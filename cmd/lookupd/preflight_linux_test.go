@@ -355,7 +355,8 @@ func TestCheckConfigSaysWhyAStartWouldFailAndChangesNothing(t *testing.T) {
 		args := []string{"-check-config", "-data-path", path, "-tcp-address", tcpAddress, "-http-address", free}
 		var stderr bytes.Buffer
 		code := run(args, nil, io.Discard, &stderr)
-		if code != exitStopped || (stderr.Len() == 0) != (warning == "") || !strings.Contains(stderr.String(), warning) {
+		isAsWanted := (stderr.Len() == 0) == (warning == "") && strings.Contains(stderr.String(), warning)
+		if code != exitStopped || !isAsWanted {
 			t.Errorf("exit code %d, want the warning %q: %s", code, warning, &stderr)
 		}
 	}

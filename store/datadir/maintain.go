@@ -71,8 +71,8 @@ func (d *Dir) checkLogInPlace() error {
 	return nil
 }
 
-// CheckMayWrite returns store.ErrLogDeleted while a restart would lose whatever the peer writes. The peer then writes no
-// file by name: the pin does not help, because somebody may be copying other data into the same directory.
+// CheckMayWrite returns store.ErrLogDeleted while a restart would lose whatever the peer writes. It then writes no file
+// by name: the pin does not help, because somebody may be copying other data into the same directory.
 func (d *Dir) CheckMayWrite() error {
 	if err := d.checkLogInPlace(); errors.Is(err, store.ErrLogDeleted) {
 		return err

@@ -48,7 +48,7 @@ func TestHungFileIsReportedAndStopsNoOtherReload(t *testing.T) {
 		write(paths.WriteTokens, "")
 		time.Sleep(time.Second)
 		if failing, _ := s.FileErrors(s); len(s.WriteTokens()) > 0 || len(failing) > 0 {
-			t.Errorf("during a stall, %d revoked tokens are valid, and the errors are %v", len(s.WriteTokens()), failing)
+			t.Errorf("in a stall, %d revoked tokens are valid, and the errors are %v", len(s.WriteTokens()), failing)
 		}
 
 		time.Sleep(periodic.CheckTimeout)
