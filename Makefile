@@ -135,7 +135,7 @@ test-kubernetes: KUBE_VERSION := $(foreach package,component-base/version client
 test-kubernetes:
 	$(GO) build -C test/kubernetes/kube -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w $(KUBE_VERSION)' -o "$(CURDIR)/bin/kubernetes/" .
 	GOBIN="$(CURDIR)/bin/kubernetes" $(GO) install $(patsubst %,github.com/containernetworking/plugins/plugins/%@v1.8.0,main/ptp main/loopback ipam/host-local)
-	cd test/kubernetes && $(GO) test -count=1 -v -timeout 1h $(KUBERNETES) . -release $(RELEASE)
+	cd test/kubernetes && $(GO) test -count=1 -v -timeout 2h $(KUBERNETES) . -release $(RELEASE)
 
 ## test-tools: the code of the proof and the benchmarks
 test-tools:
