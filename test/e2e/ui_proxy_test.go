@@ -117,7 +117,8 @@ func TestPageIsNeverBlank(t *testing.T) {
 			` && getComputedStyle(document.querySelector("#unloaded")).opacity === "1"`)
 
 		// A browser that blocks cookies throws these errors.
-		_, err := chromedp.Call(b.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{
+		addScript := page.AddScriptToEvaluateOnNewDocument
+		_, err := chromedp.Call(b.ctx, addScript, page.AddScriptToEvaluateOnNewDocumentParams{
 			Source: `for (const name of ["localStorage", "sessionStorage", "SharedWorker"]) {
 				Object.defineProperty(window, name, { get() { throw new DOMException("denied", "SecurityError"); } });
 			}`,

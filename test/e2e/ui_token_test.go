@@ -49,7 +49,8 @@ func testLookupTokens(t *testing.T, b *tab) {
 	b.submitToken("wrong-" + token)
 	b.atBothWidths("token-wrong", hasText("This token is not accepted."))
 	b.submitToken(token)
-	b.atBothWidths("token-signed-in-topics", hasText("orders")+" && "+hasText("Your token can create")+" && "+hasText("Sign out"))
+	b.atBothWidths("token-signed-in-topics",
+		hasText("orders")+" && "+hasText("Your token can create")+" && "+hasText("Sign out"))
 	b.click("nav a", "nsqds")
 	b.sees(nsqd.id())
 	b.click("nav a", "Events")
