@@ -25,9 +25,9 @@ const (
 	// settledReads is the number of reads in a row that must agree before the -config file is judged. They span a
 	// second, because a file that is rewritten in place is incomplete for a moment.
 	settledReads = 3
-	// While Preflight passes, it runs at every second poll, and makes its test write at every tenth. A peer thus
-	// notices a problem within a second, or within five if only the disk knows of it.
-	quickPolls, fullPolls = 2, 10
+	// While Preflight passes, it runs at every third poll, and makes its test write at every twelfth. A peer thus
+	// notices a problem within 2 s, or within 6 s if only the disk or a port shows it.
+	quickPolls, fullPolls = 3, 12
 )
 
 // input is what Parse has read.

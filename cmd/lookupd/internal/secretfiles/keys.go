@@ -3,11 +3,15 @@ package secretfiles
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"syscall"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
@@ -38,10 +42,13 @@ type certificates struct {
 	// isPeer is true for the peer certificate. It may be installed before it is valid without being reported.
 	isPeer bool
 
-	file     File // file is that of the certificate itself.
+	files    []File // The first is that of the certificate itself.
 	fallback *secrets.Certificates
 	current  atomic.Pointer[secrets.Certificates]
-	hasRead  bool // Only load may access hasRead.
+	// Only load may access these. verified is what the files held at verifiedAt, when they were last found usable.
+	hasRead    bool
+	verified   string
+	verifiedAt time.Time
 	// Only warn may access these.
 	warning  string
 	warnedAt time.Time
@@ -51,7 +58,7 @@ type certificates struct {
 func (s *Store) addCertificates(
 	c *certificates, fallback *secrets.Certificates, files ...File,
 ) func() *secrets.Certificates {
-	c.file, c.fallback = files[0], fallback
+	c.files, c.fallback = files, fallback
 	c.current.Store(fallback)
 	s.certificates = append(s.certificates, c)
 	s.add(c.load, "cannot reload "+c.name+", keeping what is in use: correct the files", files...)
@@ -62,7 +69,17 @@ func (s *Store) addCertificates(
 // such a one only at the start, because the open connections of peers may outlive the one in use.
 func (c *certificates) load(log *slog.Logger) result {
 	now, current := time.Now(), c.current.Load()
+	// Verifying signatures at every poll would be most of what reloading costs.
+	content, age := readAll(c.files), now.Round(0).Sub(c.verifiedAt)
+	isVerified := content != "" && content == c.verified && age >= 0 && age < reverifyInterval
+	if isVerified && now.Before(current.Ends()) {
+		return result{}
+	}
 	next, err := c.read(now)
+	c.verified = ""
+	if err == nil {
+		c.verified, c.verifiedAt = content, now.Round(0)
+	}
 	hasValid := current != c.fallback && now.Before(current.Ends())
 	ignoresDates := errors.Is(err, secrets.ErrDates) && (!c.hasRead || !c.isPeer && !hasValid)
 	c.hasRead = true
@@ -74,6 +91,23 @@ func (c *certificates) load(log *slog.Logger) result {
 		err: err, isPending: c.isPeer && errors.Is(err, secrets.ErrNotYetValid),
 		usesWrongDates: errors.Is(err, secrets.ErrDates) && next.Same(c.current.Load()),
 	}
+}
+
+// reverifyInterval is how often certificates are verified although their files have not changed.
+const reverifyInterval = time.Minute
+
+// readAll returns the owner, mode and hash of each file as one text, or "" if any cannot be read.
+func readAll(all []File) string {
+	var description []byte
+	for _, file := range all {
+		text, info, err := files.ReadRegular(file.Path)
+		if err != nil {
+			return ""
+		}
+		owner := info.Sys().(*syscall.Stat_t).Uid
+		description = fmt.Appendf(description, "%d %d %x\n", owner, info.Mode(), sha256.Sum256(text))
+	}
+	return string(description)
 }
 
 // warnInterval is how often the same warning about a certificate is repeated.
@@ -93,7 +127,7 @@ func (c *certificates) warn(log *slog.Logger) {
 	if now.Before(current.Own().Leaf.NotBefore) || now.After(current.Ends()) {
 		level = slog.LevelError
 	}
-	log.Log(context.Background(), level, warning, "ends", current.Ends(), "file", c.file.Path)
+	log.Log(context.Background(), level, warning, "ends", current.Ends(), "file", c.files[0].Path)
 	c.warning, c.warnedAt = warning, now
 }
 
@@ -108,7 +142,7 @@ type Presented struct {
 func (s *Store) Presented() []Presented {
 	all := make([]Presented, len(s.certificates))
 	for i, c := range s.certificates {
-		all[i].File = c.file
+		all[i].File = c.files[0]
 		if current := c.current.Load(); current != c.fallback {
 			all[i].Certificates = current
 		}
