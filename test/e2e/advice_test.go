@@ -201,7 +201,7 @@ func TestLookupctlNamesAnUntrustedCertificate(t *testing.T) {
 		Args: []string{"-http-tls-cert=" + dir + "/http.pem", "-http-tls-key=" + dir + "/http-key.pem"},
 	})
 	must(t, c.Peers[0].Start())
-	lookupctl := "lookupctl -a " + c.Peers[0].HTTPAddress() + " "
+	lookupctl := "lookupctl -a https://" + c.Peers[0].HTTPAddress() + " "
 	eventually(t, func(ctx context.Context) error {
 		_, err := w.shell(ctx, lookupctl+"topics --ca-file secrets/ca.pem")
 		return err

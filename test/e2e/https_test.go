@@ -90,10 +90,11 @@ func TestNSQOverHTTPS(t *testing.T) {
 		t.Errorf("by an address without https://: %d %s", code, printed)
 	}
 	printed, code := lookupctl(t, nil, "topics", "-a", p.HTTPAddress())
-	if code != 1 || !strings.Contains(printed, "certificate is not trusted") {
+	if code != 0 || !strings.Contains(printed, "orders") { // The peer's own user needs no CA on its host.
 		t.Errorf("without https:// and the authority: %d %s", code, printed)
 	}
-	if printed, code := lookupctl(t, nil, "topics", "-a", address); code != 1 || !strings.Contains(printed, "certificate") {
+	printed, code = lookupctl(t, nil, "topics", "-a", address)
+	if code != 1 || !strings.Contains(printed, "certificate is not trusted") {
 		t.Errorf("without the authority: %d %s", code, printed)
 	}
 	if printed, code := lookupctl(t, nil, "check", "--local", "--quiet", "-a", p.HTTPAddress()); code != 0 {
