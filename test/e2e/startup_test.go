@@ -123,7 +123,7 @@ func TestComposeFlags(t *testing.T) {
 	if err != nil {
 		t.Errorf("lookupd %v -print-config: %v\n%s", flags, err, out)
 	}
-	for _, want := range []string{"bootstrap_expect = 3", dir + "/gossip.key", dir + "/ca.pem"} {
+	for _, want := range []string{"bootstrap_expect = 3", `secrets_dir = "` + dir + `"`} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("no %s in\n%s", want, out)
 		}
