@@ -42,10 +42,10 @@ func (cfg *Config) Preflight(stack netstack.Stack, running *Running) error {
 		if err := datadir.CheckUnlocked(path, datadir.LockWait); err != nil {
 			return err
 		}
-	case datadir.CheckUnlocked(path, 0) != nil: // The peer runs in another process, presumably on these ports.
-		held = cfg.listenAddresses()
-	default:
+	case datadir.Used(path) && datadir.CheckUnlocked(path, 0) == nil: // The peer is known to be stopped.
 		readsContents = true
+	default: // The peer may be running on these ports, perhaps with a -data-path from its unit.
+		held = cfg.listenAddresses()
 	}
 	_, filesErr := fileLimit()
 	if err := cmp.Or(filesErr, datadir.Check(path), offline.RefusePeersFile(path)); err != nil {
