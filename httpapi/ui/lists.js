@@ -192,7 +192,10 @@ function trouble(p) {
     verified: 'waits long for commits', coverage: 'not covered by channel repair',
   };
   if (found) return labels[found.rule] || found.what;
-  const misses = peer => ['leader', 'voter'].includes(peer.role) && peer.coverage?.first?.some(n => n.producer === p.id);
+  // As in the check, a firewall is no trouble by default, unless some peers get through.
+  const isRequired = state.status.peers.some(peer => peer.repair_channels);
+  const isTrouble = n => n.producer === p.id && (isRequired || n.reached_by);
+  const misses = peer => ['leader', 'voter'].includes(peer.role) && peer.coverage?.first?.some(isTrouble);
   if (state.status.peers.some(misses)) return labels.coverage; // Only the first few have a finding of their own.
   return p.sessions.every(s => s.state === 'suspended') ? 'silent, not found by consumers' : null;
 }
