@@ -332,7 +332,8 @@ func TestIgnoredInputLogsAWarning(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var stderr bytes.Buffer
-			if code := run(append(c.args, "-check-config"), c.env, io.Discard, &stderr); code != exitStopped {
+			env := append(c.env, "LOOKUPD_DATA_PATH="+t.TempDir()) // The working directory may be read-only.
+			if code := run(append(c.args, "-check-config"), env, io.Discard, &stderr); code != exitStopped {
 				t.Errorf("exit code %d", code)
 			}
 			if !strings.Contains(stderr.String(), c.want) || (c.want == "") != (stderr.Len() == 0) {
