@@ -95,8 +95,8 @@ function sessionButton() {
 // gone says why the page gets no data. If the peer that serves it does not answer, it offers the others.
 function gone(lost) {
   if (state.isIntercepted) {
-    return [shape('warn'), el('p', {}, el('b', {}, 'A proxy has turned this page away for ', since(Date.now() - lost)),
-      '. Your session there may have expired: reload the page. It shows what it knew until then.')];
+    return [shape('crit'), el('p', {}, el('b', {}, 'A proxy has turned this page away for ', since(Date.now() - lost)),
+      ', so the data below is old. Your session there may have expired: reload the page.')];
   }
   const { peers = [], seen_by: serving = 'This peer' } = state.status || {};
   const others = peers.filter(p => p.name !== serving && p.health === 'ok' && p.http_address);

@@ -2,6 +2,8 @@ package e2e_test
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -119,6 +121,8 @@ func TestPageShowsARefusedConsumer(t *testing.T) {
 			b.shot("refused-" + view[0])
 			b.wantAccessible("refused " + view[0])
 		}
+		hash := sha256.Sum256([]byte(newLookupToken))
+		b.waitFor(hasText(hex.EncodeToString(hash[:2])))
 		if rows := js[int](b, `document.querySelectorAll("table.clients tbody tr").length`); rows != 2 {
 			t.Errorf("the page lists itself: %s", js[string](b, "document.body.innerText"))
 		}
