@@ -91,7 +91,8 @@ func (cfg *Config) checkPorts(stack netstack.Stack, held []listenAddress) error 
 			l.value = net.JoinHostPort(host, "0")
 		}
 		listener, err := stack.Listen(context.Background(), net.ListenConfig{}, l.value)
-		if errors.Is(err, syscall.EADDRINUSE) && (port == "4162" || port == "4163") {
+		isDefaultPeerPort := port == "4162" || port == "4163"
+		if errors.Is(err, syscall.EADDRINUSE) && isDefaultPeerPort {
 			err = fmt.Errorf("%w. Another lookupd may have it as its default -peer-address or -gossip-address", err)
 		}
 		if err != nil {
