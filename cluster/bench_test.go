@@ -51,14 +51,21 @@ func BenchmarkReadBarrier(b *testing.B) {
 	peers := startCluster(b, kernel, 3)
 	leader, followers := leaderOf(b, peers)
 	for _, via := range []struct {
-		name string
-		peer *testPeer
-	}{{"leader", leader}, {"follower", followers[0]}} {
+		name        string
+		peer        *testPeer
+		allocations float64
+	}{{"leader", leader, 50}, {"follower", followers[0], 45}} {
 		b.Run(via.name, func(b *testing.B) {
-			for b.Loop() {
+			barrier := func() {
 				if _, err := via.peer.ReadBarrier(context.Background()); err != nil {
 					b.Fatal(err)
 				}
+			}
+			for b.Loop() {
+				barrier()
+			}
+			if got := testing.AllocsPerRun(1000, barrier); got > via.allocations {
+				b.Errorf("a barrier makes %v allocations on all peers, want at most %v", got, via.allocations)
 			}
 		})
 		b.Run(via.name+"-128", func(b *testing.B) {

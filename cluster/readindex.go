@@ -28,10 +28,26 @@ type readIndex struct {
 	leader   *leaderWatch
 	guard    *lineageGuard
 	onFatal  func(error)
-	wake     chan struct{} // Tells run that the next round has a reader.
+	wake     chan struct{} // Tells run to execute the next round. It has a buffer of one.
+	fastest  majority      // Only the round in progress uses fastest.
 
-	mu   sync.Mutex
-	next *round
+	mu     sync.Mutex
+	next   *round
+	isBusy bool // isBusy is true while a round is in progress, or run has been told to begin one.
+}
+
+const (
+	// fastestLifetime is how long the leader keeps to the fastest voters before it asks all of them again.
+	fastestLifetime = time.Second
+	// minHedgeDelay is how long it waits for them beyond twice their usual time.
+	minHedgeDelay = 20 * time.Millisecond
+)
+
+// majority is the voters that were the first to confirm a term when the leader asked all of them.
+type majority struct {
+	ids  []registry.NodeID
+	at   time.Time
+	took time.Duration
 }
 
 // round is one request for an index, shared by all readers that arrived before it began. A later
@@ -47,15 +63,19 @@ type round struct {
 
 func newRound() *round { return &round{done: make(chan struct{})} }
 
-// get returns the result of a round that begins after the call.
+// get returns the result of a round that begins after the call. A lone reader runs the round itself, because a
+// handover to another goroutine would wake a thread.
 func (r *readIndex) get(ctx context.Context) (uint64, error) {
 	r.mu.Lock()
-	next := r.next
+	next, isAlone := r.next, !r.isBusy
 	next.readers++
+	if isAlone {
+		r.next, r.isBusy = newRound(), true
+	}
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
+	if isAlone {
+		r.execute(ctx, next)
+		return next.index, next.err
 	}
 	select {
 	case <-next.done:
@@ -65,7 +85,8 @@ func (r *readIndex) get(ctx context.Context) (uint64, error) {
 	}
 }
 
-// run executes one round at a time until ctx is done.
+// run executes the rounds of readers that have had to wait for an earlier round, until ctx is done. Such a round must
+// not depend on the context of any one of its readers.
 func (r *readIndex) run(ctx context.Context) {
 	for {
 		select {
@@ -75,28 +96,36 @@ func (r *readIndex) run(ctx context.Context) {
 		}
 		r.mu.Lock()
 		current := r.next
-		if current.readers == 0 { // The signal came from a reader that the previous round has served.
-			r.mu.Unlock()
-			continue
-		}
 		r.next = newRound()
 		r.mu.Unlock()
-		start, role := time.Now(), "follower"
-		applied, _ := r.raft.state.Applied()
-		if leader := r.leader.current(); leader.id == r.self.id {
-			role = "leader"
-			current.index, current.err = r.leaderRound(ctx, r.confirm)
-		} else {
-			current.index, current.err = r.followerRound(ctx, leader)
-		}
-		// Whatever a peer has applied was committed, so the index of any later round must cover it.
-		if current.err == nil && current.index < applied {
-			current.err = fmt.Errorf("%w: it has applied entry %d, but the leader has committed only %d",
-				ErrAhead, applied, current.index)
-			r.onFatal(current.err)
-		}
-		r.metrics.roundRan(role, current.readers, time.Since(start), current.err)
-		close(current.done)
+		r.execute(ctx, current)
+	}
+}
+
+// execute runs a round, and then leaves the next one to run if it has readers.
+func (r *readIndex) execute(ctx context.Context, current *round) {
+	start, role := time.Now(), "follower"
+	applied, _ := r.raft.state.Applied()
+	if leader := r.leader.current(); leader.id == r.self.id {
+		role = "leader"
+		current.index, current.err = r.leaderRound(ctx, r.confirm)
+	} else {
+		current.index, current.err = r.followerRound(ctx, leader)
+	}
+	// Whatever a peer has applied was committed, so the index of any later round must cover it.
+	if current.err == nil && current.index < applied {
+		current.err = fmt.Errorf("%w: it has applied entry %d, but the leader has committed only %d",
+			ErrAhead, applied, current.index)
+		r.onFatal(current.err)
+	}
+	r.metrics.roundRan(role, current.readers, time.Since(start), current.err)
+	close(current.done)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isBusy = r.next.readers > 0
+	if r.isBusy {
+		r.wake <- struct{}{} // The buffer is empty, because no round begins until run has received this.
 	}
 }
 
@@ -111,7 +140,7 @@ func (r *readIndex) followerRound(ctx context.Context, leader *leadership) (uint
 	// The term is read after the round has begun, so that the leader can count it as this peer's confirmation.
 	req := &peerpb.ReadIndexRequest{ClusterId: r.self.ClusterID(), Term: r.raft.CurrentTerm()}
 	resp := &peerpb.ReadIndexResponse{}
-	if err := r.net.Call(ctx, leader.id, req, resp); err != nil {
+	if err := r.net.StartCall(ctx, leader.id, req, resp)(); err != nil {
 		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
 	if resp.Code != peerpb.Code_CODE_OK {
@@ -160,13 +189,11 @@ func (r *readIndex) shortRound(
 // round began. Raft's VerifyLeader cannot confirm that: it also counts non-voters, and responses
 // to requests that were sent earlier.
 func (r *readIndex) leaderRound(ctx context.Context, confirm func(context.Context, uint64) error) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.timeouts.round)
-	defer cancel()
 	term := r.raft.CurrentTerm()
 	if r.raft.State() != raft.Leader {
 		return 0, fmt.Errorf("%w: not the leader", errUnconfirmed)
 	}
-	if err := r.raft.awaitTermApplied(ctx, term); err != nil {
+	if err := r.awaitTermApplied(ctx, term); err != nil {
 		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
 	index := r.raft.CommitIndex()
@@ -179,34 +206,94 @@ func (r *readIndex) leaderRound(ctx context.Context, confirm func(context.Contex
 	return index, nil
 }
 
-// confirm returns nil once a majority of the voters has reported a term of at most term. It gives up as soon as that
-// is impossible or the leader changes, because all later reads wait for this round.
+// awaitTermApplied starts a timer only if it has to wait, because that can wake a thread.
+func (r *readIndex) awaitTermApplied(ctx context.Context, term uint64) error {
+	if _, applied := r.raft.state.Applied(); applied == term {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.round)
+	defer cancel()
+	return r.raft.awaitTermApplied(ctx, term)
+}
+
+// confirm returns nil once a majority of the voters has reported a term of at most term.
+//
+// It asks only the voters that have recently been the fastest, and all of them if one of those fails or is late. So
+// the clock chooses who is asked, but never what counts as a confirmation.
 func (r *readIndex) confirm(ctx context.Context, term uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.leader.current().ctx, cancel)()
 	voters := r.raft.voters()
-	results := make(chan bool, len(voters))
+	req := &peerpb.ConfirmRequest{Term: term, ClusterId: r.self.ClusterID()}
+	isFresh := time.Since(r.fastest.at) < fastestLifetime
+	if isFresh && isQuorum(voters, r.fastest.ids...) {
+		if r.askFastest(ctx, req) {
+			return nil
+		}
+		r.fastest.ids = nil // The rest of the lifetime passes without another try.
+	}
+	start := time.Now()
+	ids, err := r.askAll(ctx, voters, req)
+	if !isFresh {
+		r.fastest = majority{ids: ids, at: start, took: time.Since(start)}
+	}
+	return err
+}
+
+// askFastest reports whether all voters of r.fastest have confirmed the term in time.
+func (r *readIndex) askFastest(ctx context.Context, req *peerpb.ConfirmRequest) bool {
+	ctx, cancel := context.WithTimeout(ctx, minHedgeDelay+2*r.fastest.took)
+	defer cancel()
+	others := without(r.fastest.ids, r.self.id)
+	responses, waits := make([]peerpb.ConfirmResponse, len(others)), make([]func() error, len(others))
+	for i, id := range others {
+		waits[i] = r.net.StartCall(ctx, id, req, &responses[i])
+	}
+	confirmed := r.raft.CurrentTerm() <= req.Term
+	for i, wait := range waits {
+		if wait() != nil || !responses[i].Ok {
+			confirmed = false
+		}
+	}
+	return confirmed
+}
+
+// askAll returns the first majority of the voters that confirms the term. It gives up as soon as that is impossible,
+// because all later reads wait for this round.
+func (r *readIndex) askAll(
+	ctx context.Context, voters []registry.NodeID, req *peerpb.ConfirmRequest,
+) ([]registry.NodeID, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.round)
+	defer cancel()
+	type result struct {
+		id        registry.NodeID
+		confirmed bool
+	}
+	results := make(chan result, len(voters))
 	for _, id := range voters {
 		if id == r.self.id {
-			results <- r.raft.CurrentTerm() <= term
+			results <- result{id, r.raft.CurrentTerm() <= req.Term}
 			continue
 		}
 		go func() {
 			resp := &peerpb.ConfirmResponse{}
-			err := r.net.Call(ctx, id, &peerpb.ConfirmRequest{Term: term, ClusterId: r.self.ClusterID()}, resp)
-			results <- err == nil && resp.Ok
+			err := r.net.Call(ctx, id, req, resp)
+			results <- result{id, err == nil && resp.Ok}
 		}()
 	}
-	quorum := quorumOf(len(voters))
-	for confirmed, possible := 0, len(voters); possible >= quorum; {
-		if !<-results {
+	var confirmed []registry.NodeID
+	for quorum, possible := quorumOf(len(voters)), len(voters); len(confirmed) < quorum; {
+		if possible < quorum {
+			return nil, fmt.Errorf("%w: no majority of voters confirmed term %d", errUnconfirmed, req.Term)
+		}
+		if next := <-results; next.confirmed {
+			confirmed = append(confirmed, next.id)
+		} else {
 			possible--
-		} else if confirmed++; confirmed == quorum {
-			return nil
 		}
 	}
-	return fmt.Errorf("%w: no majority of voters confirmed term %d", errUnconfirmed, term)
+	return confirmed, nil
 }
 
 // handleConfirm reports whether this peer's term is at most the caller's. Followers also use the

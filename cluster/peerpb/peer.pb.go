@@ -124,6 +124,7 @@ const (
 	Kind_KIND_UNSPECIFIED Kind = 0
 	Kind_KIND_RAFT        Kind = 1
 	Kind_KIND_CALLS       Kind = 2
+	Kind_KIND_DIRECT      Kind = 3 // one call at a time, from protocol 2 on
 )
 
 // Enum value maps for Kind.
@@ -132,11 +133,13 @@ var (
 		0: "KIND_UNSPECIFIED",
 		1: "KIND_RAFT",
 		2: "KIND_CALLS",
+		3: "KIND_DIRECT",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
 		"KIND_RAFT":        1,
 		"KIND_CALLS":       2,
+		"KIND_DIRECT":      3,
 	}
 )
 
@@ -2257,12 +2260,13 @@ const file_peer_proto_rawDesc = "" +
 	"\x0eCODE_NOT_VOTER\x10\n" +
 	"\x12\x12\n" +
 	"\x0eCODE_PEER_DOWN\x10\v\x12\x15\n" +
-	"\x11CODE_NO_SUCCESSOR\x10\f*;\n" +
+	"\x11CODE_NO_SUCCESSOR\x10\f*L\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_RAFT\x10\x01\x12\x0e\n" +
 	"\n" +
-	"KIND_CALLS\x10\x02*\xa1\x02\n" +
+	"KIND_CALLS\x10\x02\x12\x0f\n" +
+	"\vKIND_DIRECT\x10\x03*\xa1\x02\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x1c\n" +
 	"\x18REFUSAL_PROTOCOL_VERSION\x10\x01\x12\x1b\n" +

@@ -15,17 +15,19 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// client is the connection for all calls to one peer, from the first attempt to
-// connect to its end.
+// client is a connection for calls to one peer, from the first attempt to connect to its end.
 type client struct {
 	cancel context.CancelFunc // of the attempt
 	fresh  bool               // This peer had no cluster when the attempt began.
+	// companion is the direct connection that belongs to a multiplexed one, or nil. It is guarded by Network.mu.
+	companion *client
 
-	ready chan struct{} // closed once the rest is set
-	conn  *conn
-	rpc   *rpc.Client // never closed, so that its ErrShutdown means that nothing was sent
-	err   error
-	since time.Time
+	ready  chan struct{} // closed once the rest is set
+	conn   *conn
+	rpc    *rpc.Client // never closed, so that its ErrShutdown means that nothing was sent
+	direct *directConn // direct takes the place of rpc in a companion.
+	err    error
+	since  time.Time
 }
 
 // request is what crosses the wire. It is an alias because net/rpc refuses
@@ -113,31 +115,52 @@ func (n *Network) clientOf(node registry.NodeID) (*client, error) {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, ErrClosed)
 	}
 	// Other calls wait for the same attempt, so it does not end with this call's context.
-	ctx, cancel := context.WithCancel(n.ctx)
-	c := &client{cancel: cancel, fresh: fresh, ready: make(chan struct{})}
+	c := n.dialLocked(n.ctx, node, peerpb.Kind_KIND_CALLS, func(c *client) { c.rpc = rpc.NewClient(c.conn) })
+	c.fresh = fresh
 	n.clients[node] = c
+	return c, nil
+}
+
+// dialLocked returns a client that connects in the background, and then calls onConnect before it becomes ready.
+func (n *Network) dialLocked(
+	ctx context.Context, node registry.NodeID, kind peerpb.Kind, onConnect func(*client),
+) *client {
+	ctx, cancel := context.WithCancel(ctx)
+	c := &client{cancel: cancel, ready: make(chan struct{})}
 	n.running.Go(func() {
 		defer cancel()
-		if c.conn, c.err = n.dial(ctx, node, peerpb.Kind_KIND_CALLS); c.err == nil {
-			c.rpc = rpc.NewClient(c.conn)
+		if c.conn, c.err = n.dial(ctx, node, kind); c.err == nil {
+			onConnect(c)
 		}
 		c.since = time.Now()
 		close(c.ready)
 	})
-	return c, nil
+	return c
+}
+
+func (c *client) isReady() bool {
+	select {
+	case <-c.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// isOpen reports whether the client has a connection that new calls may use.
+func (c *client) isOpen() bool {
+	return c.isReady() && c.err == nil && c.conn.ctx.Err() == nil && !c.conn.retired.Load()
 }
 
 // ended reports whether the next call needs another client.
 func (c *client) ended() bool {
-	select {
-	case <-c.ready:
-	default:
+	if !c.isReady() {
 		return false
 	}
 	if c.err != nil {
 		return time.Since(c.since) >= redialBackoff
 	}
-	return c.conn.ctx.Err() != nil || c.conn.retired.Load()
+	return !c.isOpen()
 }
 
 // close waits for the attempt to connect, and closes the connection if there is one.
@@ -151,7 +174,8 @@ func (c *client) close() {
 // Handler answers the calls of other peers, each with the response to the request, or nil
 // if it knows no such request. Answer is called from many goroutines at once, one per call.
 // The context ends with the caller's deadline, with the caller's connection and at Close;
-// what is returned after that may be dropped. From tells who calls.
+// what is returned after that may be dropped. For a request from StartCall, it may end only at Close.
+// From tells who calls.
 type Handler interface {
 	Answer(ctx context.Context, request proto.Message) (response proto.Message)
 }
@@ -198,20 +222,30 @@ func (s *service) Call(in *request, out *[]byte) error {
 		return ErrClosed
 	}
 	defer s.calls.RUnlock()
-	message, err := (&anypb.Any{TypeUrl: in.Type, Value: in.Message}).UnmarshalNew()
-	if err != nil {
-		s.network.cfg.Logger.Warn("cannot read a request from a peer: do both run the same version?", "peer", s.conn.node, "error", err)
-		return fmt.Errorf("unreadable message: %w", err)
-	}
 	ctx := context.WithValue(s.conn.ctx, fromKey{}, s.conn.node)
 	ctx, cancel := context.WithTimeout(ctx, min(in.Timeout, callTimeout))
 	defer cancel()
-	answer := s.network.cfg.Handler.Answer(ctx, message)
-	if answer == nil {
-		return fmt.Errorf("%s is no request", in.Type)
+	answer, err := s.network.answer(ctx, &anypb.Any{TypeUrl: in.Type, Value: in.Message})
+	if err != nil {
+		return err
 	}
 	if *out, err = proto.Marshal(answer); err != nil {
 		return errors.Join(err, s.conn.Close()) // else the caller would believe that the call was not executed
 	}
 	return nil
+}
+
+// answer returns the Handler's response to a request. An error means that the request was not executed.
+func (n *Network) answer(ctx context.Context, encoded *anypb.Any) (proto.Message, error) {
+	req, err := encoded.UnmarshalNew()
+	if err != nil {
+		n.cfg.Logger.Warn("cannot read a request from a peer: do both run the same version?",
+			"peer", From(ctx), "error", err)
+		return nil, fmt.Errorf("unreadable message: %w", err)
+	}
+	resp := n.cfg.Handler.Answer(ctx, req)
+	if resp == nil {
+		return nil, fmt.Errorf("%s is no request", encoded.TypeUrl)
+	}
+	return resp, nil
 }

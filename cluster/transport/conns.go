@@ -120,9 +120,9 @@ func (cs *conns) add(c net.Conn, r remote, inbound, wary bool) (admitted *conn, 
 const (
 	// maxConnections bounds those that came in. Half of them are for those whose peer,
 	// or this one, has no cluster yet.
-	maxConnections = 128
+	maxConnections = 192
 	// maxConnectionsPerPeer bounds those of one peer: up to 3 pooled for raft, 1 that
-	// a snapshot holds and 1 for calls. The rest is for those that the peer gave up and
+	// a snapshot holds and 2 for calls. The rest is for those that the peer gave up and
 	// this side does not know to be dead.
 	maxConnectionsPerPeer = 8
 )

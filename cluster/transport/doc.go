@@ -28,7 +28,7 @@
 //   - Memory that a connection takes before its handshake is bounded, and so is
 //     the number of such connections: 16 handshakes are under way and 48 wait.
 //   - A length in a Raft message takes little memory until its bytes have arrived (msgpack.go).
-//   - At most 128 connections that came in are open, 8 of one peer.
+//   - At most 192 connections that came in are open, 8 of one peer.
 //   - Raft sees no request that was not checked against the peer at the other
 //     end of its connection (guard.go).
 //   - An attempt to connect takes 1 s at most, and a connection whose other side

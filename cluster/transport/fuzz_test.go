@@ -108,7 +108,8 @@ func FuzzHandshake(f *testing.F) {
 
 // mayEnter says what FuzzHandshake's listener must make of a Hello.
 func mayEnter(h *peerpb.Hello) bool {
-	raft, calls := h.GetKind() == peerpb.Kind_KIND_RAFT, h.GetKind() == peerpb.Kind_KIND_CALLS
+	raft := h.GetKind() == peerpb.Kind_KIND_RAFT
+	calls := h.GetKind() == peerpb.Kind_KIND_CALLS || h.GetKind() == peerpb.Kind_KIND_DIRECT
 	switch {
 	case h.GetMinProtocol() > transport.ThisProtocol || h.GetMaxProtocol() < transport.MinProtocol, !raft && !calls:
 	case h.GetFrom() == "" || len(h.GetFrom()) > 128 || h.GetFrom() == "gone-00000009" || h.GetFrom() == "a-00000001":

@@ -303,6 +303,8 @@ func (n *Network) welcome(c net.Conn, of *arrivalsOf) {
 		case n.raftClosed <- struct{}{}:
 		default:
 		}
+	case admitted.kind == peerpb.Kind_KIND_DIRECT:
+		n.serveDirect(admitted)
 	default:
 		n.serve(admitted)
 	}
