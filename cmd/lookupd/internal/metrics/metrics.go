@@ -3,15 +3,10 @@ package metrics
 
 import (
 	"cmp"
-	"errors"
 	"net/http"
 	"runtime"
 	"strings"
 
-	armon "github.com/armon/go-metrics"
-	armonprom "github.com/armon/go-metrics/prometheus"
-	gometrics "github.com/hashicorp/go-metrics"
-	gometricsprom "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -32,37 +27,6 @@ func NewRegistry() *prometheus.Registry {
 // Handler serves the metrics of a peer together with those of the process: the Go runtime's, and the libraries'.
 func Handler(peer *prometheus.Registry) http.Handler {
 	return promhttp.HandlerFor(prometheus.Gatherers{peer, prometheus.DefaultGatherer}, promhttp.HandlerOpts{})
-}
-
-// ExportLibraries adds the metrics of Raft and memberlist to those of the process. Only main may call it, because the
-// libraries have one sink for all peers in a process, and its summaries cannot follow more than one clock.
-func ExportLibraries() error {
-	process := prometheus.DefaultRegisterer
-	return errors.Join(registerLibraries(process), registerRaftBoltDB(process))
-}
-
-// registerLibraries exports the metrics of Raft and memberlist, which report to the global sink of go-metrics.
-func registerLibraries(reg prometheus.Registerer) error {
-	sink, err := gometricsprom.NewPrometheusSinkFrom(gometricsprom.PrometheusOpts{Registerer: reg})
-	if err != nil {
-		return err
-	}
-	cfg := gometrics.DefaultConfig("")
-	cfg.EnableHostname, cfg.EnableRuntimeMetrics = false, false
-	_, err = gometrics.NewGlobal(cfg, sink)
-	return err
-}
-
-// registerRaftBoltDB exports the metrics of raft-boltdb, which still uses the older module armon/go-metrics.
-func registerRaftBoltDB(reg prometheus.Registerer) error {
-	sink, err := armonprom.NewPrometheusSinkFrom(armonprom.PrometheusOpts{Registerer: reg, Name: "raft_boltdb"})
-	if err != nil {
-		return err
-	}
-	cfg := armon.DefaultConfig("")
-	cfg.EnableHostname, cfg.EnableRuntimeMetrics = false, false
-	_, err = armon.NewGlobal(cfg, sink)
-	return err
 }
 
 // Collector adapts a function to prometheus.Collector, for values that are read at scrape time.
