@@ -15,8 +15,10 @@ func isConsumer(r *request) bool { return r.route.forConsumers && r.UserAgent() 
 
 // admit blocks until a consumer's request may be served, or returns why it is refused.
 func (m *middleware) admit(r *request) error {
-	// The query is parsed only if that can matter, which it cannot for a request that has a slot.
-	needsHold := !r.HasSlot() && r.route.needsHold != nil && r.route.needsHold(r.URL.Query())
+	needsHold := r.route.needsHold != nil && r.route.needsHold(r.query)
+	if r.route.singleTopic && !r.query.Has("wait") { // A plain lookup waits for nothing that a disconnect would end.
+		r.IgnoreDisconnect()
+	}
 	var err error
 	shortage := r.AdmitConsumer(needsHold)
 	switch {

@@ -13,6 +13,9 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
+// lookupAllocations is the budget of a cached lookup, including net/http's share.
+const lookupAllocations = 32
+
 // BenchmarkLookup is one client on one connection, a topic with 5 channels and
 // 3 producers, and a barrier that costs nothing.
 func BenchmarkLookup(b *testing.B) {
@@ -30,20 +33,24 @@ func BenchmarkLookup(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer conn.Close()
-			answers := bufio.NewReader(conn)
-			request := "GET /lookup?topic=t&consistency=" + consistency + " HTTP/1.1\r\nHost: a\r\n\r\n"
+			request := []byte("GET /lookup?topic=t&consistency=" + consistency + " HTTP/1.1\r\nHost: a\r\n\r\n")
+			response := make([]byte, 4096)
+			lookup := func() { // This allocates nothing itself.
+				if _, err := conn.Write(request); err != nil {
+					b.Fatal(err)
+				}
+				const ok, end = "HTTP/1.1 200", "}]}"
+				n, err := io.ReadAtLeast(conn, response, 500)
+				if err != nil || string(response[:len(ok)]) != ok || string(response[n-len(end):n]) != end {
+					b.Fatalf("got %q, %v", response[:n], err)
+				}
+			}
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := io.WriteString(conn, request); err != nil {
-					b.Fatal(err)
-				}
-				resp, err := http.ReadResponse(answers, nil)
-				if err != nil {
-					b.Fatal(err)
-				}
-				if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < 500 {
-					b.Fatal(n, err)
-				}
+				lookup()
+			}
+			if got := testing.AllocsPerRun(1000, lookup); got > lookupAllocations {
+				b.Errorf("a lookup makes %v allocations, want at most %d", got, lookupAllocations)
 			}
 		})
 	}

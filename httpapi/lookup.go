@@ -28,7 +28,6 @@ func (q *queries) info(w http.ResponseWriter, _ *request, _ url.Values) error {
 
 func (q *queries) lookup(w http.ResponseWriter, r *request, query url.Values) error {
 	topic := query.Get("topic")
-	r.lookup.topic = topic
 	switch {
 	case !query.Has("topic"):
 		return errMissingTopic

@@ -28,6 +28,7 @@ const (
 type reader struct {
 	*responder
 	node               registryReader
+	quorumTimeout      sharedTimeout
 	staleWithoutQuorum bool
 	local              fallback.Source
 	tombstoneLifetime  time.Duration
@@ -157,9 +158,7 @@ func (rd *reader) awaitWithPolicy(
 
 // awaitQuorum waits for a read barrier. It ignores a client's disconnect, because its timeout is short anyway.
 func (rd *reader) awaitQuorum() (cluster.ReadInfo, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), quorumTimeout)
-	defer cancel()
-	return rd.node.Await(ctx, cluster.Linearizable)
+	return rd.node.Await(rd.quorumTimeout.begin(), cluster.Linearizable)
 }
 
 func (rd *reader) awaitStale(ctx context.Context, mode readMode, reason string) (readInfo, error) {

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"net/http"
+	"net/url"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/front"
@@ -13,22 +14,19 @@ type request struct {
 	*http.Request
 	*front.Exchange
 	route    pathPolicy
+	query    url.Values
+	queryErr error // queryErr is set if a part of the query is malformed. query has the other parts.
 	response statusWriter
 	wasHeld  bool // wasHeld leaves the request out of the latency histogram.
-	lookup   lookupOutcome
 	caller   auth.Caller // caller is set by authorize.
+	// unknownTopic is true if a long poll or a watch returns empty lists in place of a 404.
+	unknownTopic bool
 }
 
 // authorize reports whether the request has a level of access, and notes who has sent it.
 func (r *request) authorize(a *auth.Authorizer, needed auth.Level) (isAllowed bool) {
 	r.caller, isAllowed = a.Authorize(r.Request, needed)
 	return isAllowed
-}
-
-// lookupOutcome is what the handler of /lookup or /v1/watch knows about a request beyond its status code.
-type lookupOutcome struct {
-	topic   string // topic saves parsing the query a second time.
-	unknown bool   // unknown is true if a long poll or a watch returns empty lists in place of a 404.
 }
 
 // handler serves a route.

@@ -165,11 +165,11 @@ type endpoint func(w http.ResponseWriter, r *request, query url.Values) error
 
 func (rs *responder) endpoint(h endpoint) handler {
 	return func(w http.ResponseWriter, r *request) {
-		query, err := url.ParseQuery(r.URL.RawQuery)
-		if err != nil && !r.route.lenientQuery {
+		var err error
+		if r.queryErr != nil && !r.route.lenientQuery {
 			err = errInvalidRequest
 		} else {
-			err = h(w, r, query)
+			err = h(w, r, r.query)
 		}
 		if err == nil {
 			return

@@ -1,7 +1,9 @@
 package front
 
 import (
+	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,6 +20,25 @@ type conn struct {
 	// use up to three system calls and packets for a response of more than 4 KB.
 	corked bool
 	unsent *[]byte
+
+	// ignoresDisconnect is set from Exchange.IgnoreDisconnect until the response is complete. net/http's background
+	// read accesses it too.
+	ignoresDisconnect atomic.Bool
+}
+
+// SetState must be called from http.Server.ConnState.
+func (c *conn) SetState(state http.ConnState) {
+	c.ignoresDisconnect.Store(false)
+	c.limitedConn.SetState(state)
+}
+
+// Read ends the background read with which net/http watches for a disconnect during a request, if that is not wanted.
+// It would cost a system call and two more switches between goroutines.
+func (c *conn) Read(b []byte) (int, error) {
+	if c.ignoresDisconnect.Load() {
+		return 0, nil
+	}
+	return c.limitedConn.Read(b)
 }
 
 // maxCorkedBody is the size up to which copying a response is cheaper than the system calls that it saves.

@@ -41,6 +41,15 @@ func (e *Exchange) AdmitConsumer(needsHold bool) Shortage {
 	return ""
 }
 
+// IgnoreDisconnect says that the handler does not depend on the request's context to learn of a disconnect, which
+// makes the request cheaper. ClientLeft and ClientClosed still work.
+func (e *Exchange) IgnoreDisconnect() {
+	readsConnection := e.request.ContentLength != 0
+	if !readsConnection && e.HasSlot() { // The wait for a slot ends with the context.
+		e.conn.ignoresDisconnect.Store(true)
+	}
+}
+
 // Resume passes the queue after a wait that may end for many requests at once.
 func (e *Exchange) Resume() {
 	if e.isConsumer {
@@ -85,7 +94,7 @@ func (e *Exchange) Arrived() time.Time { return e.arrived }
 
 // ClientLeft reports whether the client has given up a read that had to wait.
 func (e *Exchange) ClientLeft() bool {
-	return e.request.Context().Err() != nil && time.Since(e.arrived) >= AbandonAfter
+	return time.Since(e.arrived) >= AbandonAfter && e.ClientClosed()
 }
 
 // ClientClosed reports whether the client has closed at least its sending side, however recently.

@@ -62,7 +62,7 @@ func (l *listener) Accept() (net.Conn, error) {
 func (s *Server) admit(socket net.Conn, network string) (*conn, error) {
 	from, _ := auth.RemoteIP(socket.RemoteAddr().String())
 	c := &conn{client: Client{Address: from.String(), Network: network}, writeTimeout: s.cfg.WriteTimeout}
-	stream := clients.Sniff(socket, func(start []byte) error {
+	stream := clients.Sniff(&lazyDeadline{Conn: socket}, func(start []byte) error {
 		if err := s.cfg.Clients.CheckPort(api.ClientHTTP, socket.RemoteAddr(), start); err != nil {
 			s.cfg.ClientLog.Warn("HTTP connection refused", "why", err, "remote", socket.RemoteAddr().String())
 		}
