@@ -25,6 +25,7 @@ type pool struct {
 	logger *slog.Logger
 	uplink nsqconn.Uplink
 	latest latestDelivery
+	grace  gracePeriod
 
 	ctx     context.Context // ctx ends when the pool is closed.
 	cancel  context.CancelFunc

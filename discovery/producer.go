@@ -135,7 +135,11 @@ func withHeartbeats(config nsq.Config) nsq.Config {
 //
 // The caller may reuse body after the call. That applies to all methods.
 func (p *Producer) Publish(topic string, body []byte) error {
-	return withTimeout(func(ctx context.Context) error { return p.PublishContext(ctx, topic, body) })
+	m, err := p.limits.newMessage(topic, body)
+	if err != nil {
+		return err
+	}
+	return p.publishWithTimeout(m)
 }
 
 // PublishContext is [Producer.Publish], but retries until ctx is done. Allow it a few seconds, because a Producer waits
@@ -145,12 +149,16 @@ func (p *Producer) PublishContext(ctx context.Context, topic string, body []byte
 	if err != nil {
 		return err
 	}
-	return p.publish(ctx, m)
+	return p.publish(ctx, newDelivery(m))
 }
 
 // MultiPublish is [Producer.Publish] for several messages. It returns nil once one nsqd has all of them.
 func (p *Producer) MultiPublish(topic string, bodies [][]byte) error {
-	return withTimeout(func(ctx context.Context) error { return p.MultiPublishContext(ctx, topic, bodies) })
+	m, err := p.limits.newBatch(topic, bodies)
+	if err != nil {
+		return err
+	}
+	return p.publishWithTimeout(m)
 }
 
 // MultiPublishContext is [Producer.MultiPublish], but retries until ctx is done.
@@ -159,12 +167,16 @@ func (p *Producer) MultiPublishContext(ctx context.Context, topic string, bodies
 	if err != nil {
 		return err
 	}
-	return p.publish(ctx, m)
+	return p.publish(ctx, newDelivery(m))
 }
 
 // DeferredPublish is [Producer.Publish] for a message that consumers get after a delay.
 func (p *Producer) DeferredPublish(topic string, delay time.Duration, body []byte) error {
-	return withTimeout(func(ctx context.Context) error { return p.DeferredPublishContext(ctx, topic, delay, body) })
+	m, err := p.limits.newDeferredMessage(topic, delay, body)
+	if err != nil {
+		return err
+	}
+	return p.publishWithTimeout(m)
 }
 
 // DeferredPublishContext is [Producer.DeferredPublish], but retries until ctx is done.
@@ -173,14 +185,12 @@ func (p *Producer) DeferredPublishContext(ctx context.Context, topic string, del
 	if err != nil {
 		return err
 	}
-	return p.publish(ctx, m)
+	return p.publish(ctx, newDelivery(m))
 }
 
 // Ping returns nil once there is a connection to an nsqd, or an error after [PublishTimeout]. It does not show that
 // nsqd would take a message: nsqd checks TLS, permissions and its disk only when it gets one.
-func (p *Producer) Ping() error {
-	return withTimeout(func(ctx context.Context) error { return p.publish(ctx, message{}) })
-}
+func (p *Producer) Ping() error { return p.publishWithTimeout(message{}) }
 
 // NSQDs returns the nsqds that pass [Options.PublishFilter] with their states, sorted by address. The result is empty
 // until a lookupd has responded, and after Stop.
@@ -227,7 +237,14 @@ func (p *Producer) accept() error {
 	return nil
 }
 
-func (p *Producer) publish(ctx context.Context, m message) error {
+// publishWithTimeout gives a message up after PublishTimeout.
+func (p *Producer) publishWithTimeout(m message) error {
+	d := newDelivery(m)
+	d.expires = true
+	return p.publish(context.Background(), d)
+}
+
+func (p *Producer) publish(ctx context.Context, d *delivery) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -235,7 +252,7 @@ func (p *Producer) publish(ctx context.Context, m message) error {
 		return err
 	}
 	defer p.pending.Done()
-	return p.deliver(ctx, newDelivery(m))
+	return p.deliver(ctx, d)
 }
 
 // deliver publishes an accepted message.
@@ -249,10 +266,4 @@ func (p *Producer) deliver(ctx context.Context, d *delivery) error {
 	default:
 		return ErrStopped // Programs that come from go-nsq compare its counterpart with ==.
 	}
-}
-
-func withTimeout(publish func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), PublishTimeout)
-	defer cancel()
-	return publish(ctx)
 }
