@@ -33,7 +33,7 @@ type identifyRequest struct {
 // handshake prepares a new socket for publishing. As with go-nsq, nsqd may decline TLS and compression.
 func handshake(socket *socket, address string, config *nsq.Config) (*stream, error) {
 	// Reads are not buffered yet, because the bytes that follow a response may belong to the next layer.
-	s := &stream{reader: socket, writer: bufio.NewWriter(socket)}
+	s := &stream{socket: socket, reader: socket, writer: bufio.NewWriter(socket)}
 	features, err := s.identify(config)
 	if err != nil {
 		return nil, fmt.Errorf("IDENTIFY: %w", err)

@@ -48,9 +48,10 @@ func (n *nsqdSide) negotiate(tlsConfig *tls.Config, secret string) (features nsq
 	return features
 }
 
-// A response of the handshake that is left unread would acknowledge the first message.
-func TestMessagesArriveIntactAndWaitForTheirOwnOKAfterEachHandshake(t *testing.T) {
-	t.Parallel()
+// forEachHandshake runs a test for each combination of features, with a new connection and a function that completes
+// its handshake.
+func forEachHandshake(t *testing.T, test func(t *testing.T, c *testConn, negotiate func())) {
+	t.Helper()
 	server := httptest.NewTLSServer(nil) // Only its certificate is used.
 	server.Close()
 	roots := x509.NewCertPool()
@@ -74,22 +75,32 @@ func TestMessagesArriveIntactAndWaitForTheirOwnOKAfterEachHandshake(t *testing.T
 				config.AuthSecret = "secret"
 			}
 			c := startConn(t, config, nil)
-			var requests []*request
-			for _, body := range []string{"first", numbers(2 * maxWriteSize), "last"} {
-				requests = append(requests, publish(c.Conn, "a", body))
-			}
-			if got := c.nsqd.negotiate(server.TLS, config.AuthSecret); got != want {
-				t.Fatalf("the handshake has enabled %+v, want %+v", got, want)
-			}
-			c.nsqd.expectRequests(requests...)
-			for i, r := range requests {
-				c.nsqd.exchangeHeartbeat()
-				wantPending(t, requests[i:]...)
-				c.nsqd.send(okFrame)
-				must(t, r.result(t))
-			}
+			test(t, c, func() {
+				if got := c.nsqd.negotiate(server.TLS, config.AuthSecret); got != want {
+					t.Fatalf("the handshake has enabled %+v, want %+v", got, want)
+				}
+			})
 		})
 	}
+}
+
+// A response of the handshake that is left unread would acknowledge the first message.
+func TestMessagesArriveIntactAndWaitForTheirOwnOKAfterEachHandshake(t *testing.T) {
+	t.Parallel()
+	forEachHandshake(t, func(t *testing.T, c *testConn, negotiate func()) {
+		var requests []*request
+		for _, body := range []string{"first", numbers(2 * maxWriteSize), "last"} {
+			requests = append(requests, publish(c.Conn, "a", body))
+		}
+		negotiate()
+		c.nsqd.expectRequests(requests...)
+		for i, r := range requests {
+			c.nsqd.exchangeHeartbeat()
+			wantPending(t, requests[i:]...)
+			c.nsqd.send(okFrame)
+			must(t, r.result(t))
+		}
+	})
 }
 
 // No message has been written yet, so none may count as published or as invalid.

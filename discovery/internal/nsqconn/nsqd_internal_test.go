@@ -125,6 +125,7 @@ func newRequest(c *Conn, topic string, command []byte) *request {
 
 func (r *request) send() *request {
 	r.conn.Send(&r.Request)
+	r.conn.Flush()
 	return r
 }
 

@@ -28,11 +28,11 @@ func newPipedConn(t *testing.T) *pipedConn {
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.established, c.interrupt = true, func() { c.isInterrupted.Store(true) }
-
 	pipe := &socket{Conn: client}
-	s, readEnded := &stream{reader: pipe, writer: bufio.NewWriter(pipe)}, make(chan struct{})
-	go func() { _ = c.writeLoop(s, pipe, readEnded) }()
+	s, readEnded := &stream{socket: pipe, reader: pipe, writer: bufio.NewWriter(pipe)}, make(chan struct{})
+	c.stream, c.interrupt = s, func() { c.isInterrupted.Store(true) }
+
+	go func() { _ = c.writeLoop(s, readEnded) }()
 	go func() {
 		defer close(readEnded)
 		_ = c.readLoop(s) // This ends when the test closes the pipe.

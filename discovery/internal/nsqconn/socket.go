@@ -3,6 +3,7 @@ package nsqconn
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,11 @@ type socket struct {
 	net.Conn
 	readTimeout time.Duration // readTimeout is 0 for none.
 	sent        atomic.Int64  // sent includes the write that is in progress.
-	writing     atomic.Bool   // writing is true during Write.
+	writing     atomic.Bool   // writing is true during a write that may block.
+
+	mu            sync.Mutex // mu is held during a write, because TLS may also write while it reads.
+	isNonblocking bool
+	backlog       []byte // backlog has the bytes of nonblocking writes that the kernel has not taken.
 }
 
 func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
@@ -44,7 +49,48 @@ func (s *socket) Read(p []byte) (int, error) {
 	return s.Conn.Read(p)
 }
 
-func (s *socket) Write(p []byte) (written int, _ error) {
+// beginNonblocking makes Write add to the backlog instead of blocking or failing. That has to happen below TLS and
+// compression, which cannot resume a partial write.
+func (s *socket) beginNonblocking() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isNonblocking = true
+}
+
+// endNonblocking makes Write block again, and reports whether flushBacklog must be called.
+func (s *socket) endNonblocking() (hasBacklog bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isNonblocking = false
+	return len(s.backlog) > 0
+}
+
+func (s *socket) flushBacklog() error {
+	_, err := s.Write(nil)
+	return err
+}
+
+// Write writes p after the backlog.
+func (s *socket) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isNonblocking {
+		written := 0
+		if len(s.backlog) == 0 {
+			written = writeNonblocking(s.Conn, p)
+		}
+		s.sent.Add(int64(written))
+		s.backlog = append(s.backlog, p[written:]...)
+		return len(p), nil
+	}
+	if _, err := s.writeBlocking(s.backlog); err != nil {
+		return 0, err
+	}
+	s.backlog = nil
+	return s.writeBlocking(p)
+}
+
+func (s *socket) writeBlocking(p []byte) (written int, _ error) {
 	s.writing.Store(true)
 	defer s.writing.Store(false)
 	for written < len(p) {

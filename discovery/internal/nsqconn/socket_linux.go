@@ -19,3 +19,21 @@ func unacknowledgedBytes(conn net.Conn) int64 {
 	})
 	return int64(length)
 }
+
+// writeNonblocking returns how many bytes of p the kernel has taken at once. It reports no error, because a blocking
+// write of the rest does.
+func writeNonblocking(conn net.Conn, p []byte) (written int) {
+	tcp, isTCP := conn.(*net.TCPConn)
+	if !isTCP {
+		return 0
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	_ = raw.Write(func(fd uintptr) (isDone bool) {
+		written, _ = syscall.Write(int(fd), p)
+		return true
+	})
+	return max(written, 0)
+}

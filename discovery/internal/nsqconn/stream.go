@@ -14,6 +14,7 @@ const maxFrameSize = 64 << 10
 
 // stream is a socket with the encryption and the compression that have been negotiated.
 type stream struct {
+	socket *socket
 	reader io.Reader
 	writer flushWriter
 	buffer []byte // buffer holds the last frame.
@@ -40,6 +41,17 @@ func (f frame) isHeartbeat() bool {
 
 func (f frame) unexpected() error {
 	return fmt.Errorf("unexpected frame of type %d: %.100q", f.kind, f.data)
+}
+
+// tryWrite writes and flushes a command without blocking, and reports whether the kernel has taken all of it. If not,
+// the rest is in the socket's backlog.
+func (s *stream) tryWrite(command []byte) bool {
+	s.socket.beginNonblocking()
+	// The errors are not lost, because each kind of flushWriter returns them again at its next flush.
+	_, writeErr := s.writer.Write(command)
+	flushErr := s.writer.Flush()
+	hasBacklog := s.socket.endNonblocking()
+	return writeErr == nil && flushErr == nil && !hasBacklog
 }
 
 func (s *stream) readFrame() (frame, error) {
