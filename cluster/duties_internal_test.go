@@ -41,7 +41,7 @@ func TestOrphanCheckSeesTheStateOfEveryPeerWithSessions(t *testing.T) {
 		want := map[registry.NodeID]orphans.Peer{
 			n.ID(): {Alive: true, Epoch: 1}, peerB: {Alive: true, Epoch: 2, Unavailable: true}, peerC: {}, peerD: {},
 		}
-		if got := n.newDuties().sessionPeers(testContext(t), map[registry.NodeID]uint64{}); !maps.Equal(got, want) {
+		if got := n.newDuties().sessionPeers(testContext(t)); !maps.Equal(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})

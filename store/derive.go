@@ -72,6 +72,9 @@ func (v *View) derivePeersRow(op indexOp, tag byte, key, row []byte) {
 func (v *View) deriveProducer(op indexOp, p string, row []byte) {
 	sessions, info, _ := decodeSessions(row)
 	nsqd, _ := decodeInfo(info)
+	for _, s := range sessions {
+		v.indexes.update(op, nsqdsByPeer, sortable(uint64(s.peer)), sortable(s.epoch), p)
+	}
 	v.indexes.update(op, nsqdsByName, namesakeKey(nsqd), p, "")
 	if !(producerRow{sessions: sessions}).active() {
 		return
@@ -161,8 +164,8 @@ func channelAge(row channelRow) string {
 	return sortable(row.receivedAfter)
 }
 
-// sortable returns a string that sorts as a log index does.
-func sortable(index uint64) string { return string(binary.BigEndian.AppendUint64(nil, index)) }
+// sortable returns a string that sorts as the number does.
+func sortable(number uint64) string { return string(binary.BigEndian.AppendUint64(nil, number)) }
 
 // hostKey is what an away row knows of an nsqd that returns at another address.
 func hostKey(hostname, tcpPort string) string { return hostname + "\x00" + tcpPort }

@@ -22,6 +22,7 @@ const (
 	nsqdsByName                      // namesakeKey, nsqd: a producer
 	nsqdsByAddress                   // announced HTTP address, nsqd: a producer that is not silent
 	nsqdsBySource                    // HTTP address at the source, nsqd: a producer that is not silent
+	nsqdsByPeer                      // peer's number, epoch, nsqd: a session in a producer
 	withdrawnTopics                  // "", topic: a topic that is withdrawn
 
 	// The remaining indexes have only the rows of crowded topics.

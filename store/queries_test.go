@@ -138,6 +138,34 @@ func compareNSQDsWithScan(t *testing.T, v *store.View) {
 	}
 }
 
+func TestNSQDsAtSelectsByPeerAndEpoch(t *testing.T) {
+	w := newWorld(t)
+	openIn := func(node registry.NodeID, epoch uint64, host string) op {
+		return func(c *store.Change) registry.Result {
+			return c.OpenSession(registry.SessionID{Node: node, Epoch: epoch, Seq: 1}, info(host))
+		}
+	}
+	w.must(openIn(nodeA, 256, "p1"), openIn(nodeA, 2, "p2"), openIn(nodeB, 1, "p2"), openIn(nodeA, 1, "p3"))
+	w.must(openIn(nodeA, 257, "p3"))
+	for _, tt := range []struct {
+		node        registry.NodeID
+		beforeEpoch uint64
+		want        []registry.ProducerID
+	}{
+		{nodeA, 0, []registry.ProducerID{id("p2"), id("p1"), id("p3")}},
+		{nodeA, 2, nil},
+		{nodeA, 3, []registry.ProducerID{id("p2")}},
+		{nodeA, 257, []registry.ProducerID{id("p2"), id("p1")}},
+		{nodeB, 0, []registry.ProducerID{id("p2")}},
+		{nodeC, 0, nil},
+	} {
+		collect := func(v *store.View) []registry.ProducerID {
+			return slices.Collect(v.NSQDsAt(tt.node, tt.beforeEpoch))
+		}
+		expect(t, fmt.Sprint(tt.node, " before epoch ", tt.beforeEpoch), query(w, collect), tt.want)
+	}
+}
+
 func TestOffersCanBeReadInPages(t *testing.T) {
 	w := offering(t)
 	var want []store.Offer

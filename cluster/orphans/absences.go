@@ -158,12 +158,10 @@ func (a *Absences) complete(v *store.View) {
 		return
 	}
 	open := map[registry.ProducerID]string{}
-	v.ProducersAfter("", "", func(info registry.ProducerInfo, sessions []registry.SessionState) bool {
-		if slices.ContainsFunc(sessions, func(s registry.SessionState) bool { return a.own.Has(s.ID) }) {
-			open[info.ID()] = sourceOf(info)
-		}
-		return true
-	})
+	for id := range a.own.NSQDs(v) {
+		info, _, _ := v.Producer(id)
+		open[id] = sourceOf(info)
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	maps.Copy(a.had, open)

@@ -8,6 +8,7 @@ package orphans
 import (
 	"cmp"
 	"context"
+	"iter"
 	"log/slog"
 	"slices"
 	"time"
@@ -48,6 +49,19 @@ func (g Group) Has(id registry.SessionID) bool {
 	return id.Node == g.Peer && (g.Epoch == 0 || id.Epoch < g.Epoch)
 }
 
+// NSQDs yields the nsqds that have a session in the group.
+func (g Group) NSQDs(v *store.View) iter.Seq[registry.ProducerID] { return v.NSQDsAt(g.Peer, g.Epoch) }
+
+// sessionOf returns the one of an nsqd's sessions that belongs to the group.
+func (g Group) sessionOf(sessions []registry.SessionState) (id registry.SessionID, found bool) {
+	for _, s := range sessions {
+		if g.Has(s.ID) {
+			return s.ID, true
+		}
+	}
+	return id, false
+}
+
 // Duty is the leader's task of closing orphans: nsqd sessions that a failed or restarted peer has left in the
 // registry. It lasts for one term.
 type Duty struct {
@@ -73,7 +87,7 @@ type Duty struct {
 func (d Duty) Run(ctx context.Context) {
 	d.AskTimeout = cmp.Or(d.AskTimeout, defaultAskTimeout)
 	interval := min(max(d.Timeout/checksPerTimeout, 10*time.Millisecond), time.Second)
-	w, empty := newWatch(d.Timeout, d.Grace, 2*(interval+d.AskTimeout)), map[registry.NodeID]batch{}
+	w, empty := newWatch(d.Timeout, d.Grace, 2*(interval+d.AskTimeout)), map[registry.NodeID]Group{}
 	early := &superseded{duty: d, suspects: map[registry.NodeID]*suspect{}}
 	for {
 		peers := d.Ask(ctx)
@@ -83,11 +97,7 @@ func (d Duty) Run(ctx context.Context) {
 				delete(empty, g.Peer)
 			}
 		}
-		// The group of a healthy peer is empty. Publishing it would make each status request scan all sessions.
-		d.Publish(slices.DeleteFunc(slices.Clone(groups), func(g Group) bool {
-			last, found := empty[g.Peer]
-			return found && last.epoch == g.Epoch
-		}))
+		d.Publish(slices.DeleteFunc(slices.Clone(groups), func(g Group) bool { return empty[g.Peer] == g }))
 		if d.LastWithdrawal != nil {
 			early.check(ctx, peers)
 		}
@@ -102,34 +112,17 @@ func (d Duty) Run(ctx context.Context) {
 	}
 }
 
-// batch identifies the latest batch that may have opened a session of a group.
-type batch struct{ epoch, index uint64 }
-
-func lastBatch(v *store.View, g Group) batch {
-	epoch, _, _, index, _ := v.Origin(g.Peer)
-	if g.Epoch > 0 && epoch >= g.Epoch { // From now on, batches of earlier epochs are ignored.
-		index = 0
-	}
-	return batch{g.Epoch, index}
-}
-
-// endGroups closes the sessions of groups, and reports whether that is committed. empty caches the
-// groups that had no sessions, so that they are not scanned again until their peer commits another
-// batch.
-func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.NodeID]batch) (done bool) {
-	ends, last := map[registry.NodeID][]registry.Command{}, map[registry.NodeID]batch{}
+// endGroups closes the sessions of groups, and reports whether that is committed. It records in empty which of the
+// groups had no sessions.
+func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.NodeID]Group) (done bool) {
+	ends := map[registry.NodeID][]registry.Command{}
 	err := d.View(func(v *store.View) error {
-		groups = slices.DeleteFunc(slices.Clone(groups), func(g Group) bool {
-			last[g.Peer] = lastBatch(v, g)
-			return empty[g.Peer] == last[g.Peer]
-		})
-		if len(groups) == 0 {
-			return nil
-		}
-		for _, s := range v.Sessions() {
-			if slices.ContainsFunc(groups, func(g Group) bool { return g.Has(s.ID) }) {
-				end := registry.EndOrphan{Session: s.ID, Producer: s.Producer, Term: d.Term, Lost: true}
-				ends[s.ID.Node] = append(ends[s.ID.Node], end)
+		for _, g := range groups {
+			for nsqd := range g.NSQDs(v) {
+				_, sessions, _ := v.Producer(nsqd)
+				orphan, _ := g.sessionOf(sessions)
+				end := registry.EndOrphan{Session: orphan, Producer: nsqd, Term: d.Term, Lost: true}
+				ends[g.Peer] = append(ends[g.Peer], end)
 			}
 		}
 		return nil
@@ -141,7 +134,7 @@ func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.
 	done = true
 	for _, g := range groups {
 		if len(ends[g.Peer]) == 0 {
-			empty[g.Peer] = last[g.Peer]
+			empty[g.Peer] = g
 			continue
 		}
 		delete(empty, g.Peer)

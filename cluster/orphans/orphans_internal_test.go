@@ -181,9 +181,8 @@ func TestTheUnheardAreForgotten(t *testing.T) {
 	}
 }
 
-// Sessions are read again only if there may be another one: a batch of an earlier start
-// counts until the peer's next start has proposed one.
-func TestEmptyGroupsAreNotReadAgain(t *testing.T) {
+// A group that was empty can get another session, because a batch of an earlier start can be committed late.
+func TestEmptyGroupsAreCheckedAgain(t *testing.T) {
 	state, err := store.CreateState(t.TempDir() + "/state.db")
 	if err != nil {
 		t.Fatal(err)
@@ -205,7 +204,7 @@ func TestEmptyGroupsAreNotReadAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ended, empty := 0, map[registry.NodeID]batch{}
+	ended, empty := 0, map[registry.NodeID]Group{}
 	d := Duty{View: state.View, Log: slog.New(slog.DiscardHandler), End: func(_ context.Context, commands []registry.Command) bool {
 		ended += len(commands)
 		return state.Update(func(c *store.Change) error {
@@ -222,27 +221,26 @@ func TestEmptyGroupsAreNotReadAgain(t *testing.T) {
 		group   Group
 		propose func()
 		ends    int
-		empty   batch
 	}{
-		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1, batch{}},
-		{Group{Peer: lostPeer}, func() {}, 0, batch{0, 1}},
-		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1, batch{}}, // committed late
-		{Group{Peer: lostPeer}, func() {}, 0, batch{0, 3}},
-		{Group{Peer: lostPeer, Epoch: 2}, func() {}, 0, batch{2, 3}},
-		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(1, true) }, 1, batch{}},
-		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(2, true) }, 0, batch{2, 0}},
-		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(2, false) }, 0, batch{2, 0}},
-		{Group{Peer: lostPeer}, func() {}, 1, batch{}}, // lost again
+		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1},
+		{Group{Peer: lostPeer}, func() {}, 0},
+		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1}, // committed late
+		{Group{Peer: lostPeer}, func() {}, 0},
+		{Group{Peer: lostPeer, Epoch: 2}, func() {}, 0},
+		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(1, true) }, 1},
+		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(2, true) }, 0},
+		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(2, false) }, 0},
+		{Group{Peer: lostPeer}, func() {}, 1}, // lost again
 	} {
 		step.propose()
 		ended = 0
-		if !d.endGroups(t.Context(), []Group{step.group}, empty) || ended != step.ends || empty[lostPeer] != step.empty {
-			t.Errorf("step %d: ended %d, empty %+v; want %d, %+v", i, ended, empty[lostPeer], step.ends, step.empty)
+		done := d.endGroups(t.Context(), []Group{step.group}, empty)
+		if isEmpty := empty[lostPeer] == step.group; !done || ended != step.ends || isEmpty != (step.ends == 0) {
+			t.Errorf("step %d: ended %d, want %d; the empty groups are %+v", i, ended, step.ends, empty)
 		}
 	}
 }
 
-// A status request scans all sessions unless the leader publishes no group.
 func TestOnlyGroupsThatMayHaveSessionsArePublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 2)
@@ -403,7 +401,7 @@ func TestEachGroupIsClosedWhateverBecomesOfTheOthers(t *testing.T) {
 			return end.Session.Node != failing
 		}
 		groups := []Group{{Peer: "empty"}, {Peer: goodPeer}, {Peer: lostPeer}}
-		done := f.duty.endGroups(t.Context(), groups, map[registry.NodeID]batch{})
+		done := f.duty.endGroups(t.Context(), groups, map[registry.NodeID]Group{})
 		if done != (failing == "") || !slices.Equal(got, []registry.NodeID{goodPeer, lostPeer}) {
 			t.Errorf("when closing fails for %q: done is %v after proposals for %v", failing, done, got)
 		}
@@ -413,8 +411,33 @@ func TestEachGroupIsClosedWhateverBecomesOfTheOthers(t *testing.T) {
 func TestExpiredOrphanCountsAsLost(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 1)
-	f.duty.endGroups(t.Context(), []Group{{Peer: lostPeer}}, map[registry.NodeID]batch{})
+	f.duty.endGroups(t.Context(), []Group{{Peer: lostPeer}}, map[registry.NodeID]Group{})
 	if f.closed != 1 || !f.lost {
 		t.Errorf("%d sessions closed, lost: %v", f.closed, f.lost)
+	}
+}
+
+// A new leader has a group for each healthy peer. Their sessions must not add to the work for the one that is lost.
+func TestChecksReadOnlyOrphans(t *testing.T) {
+	allocations := func(healthy int) float64 {
+		f := newFixture(t, 1)
+		f.commit(goodPeer, func(c *store.Change) {
+			for i := range healthy {
+				fewerNames(c, 1+i)
+			}
+		})
+		f.duty.End = func(context.Context, []registry.Command) bool { return true }
+		peers := map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving}
+		groups := []Group{{Peer: goodPeer, Epoch: serving.Epoch}, {Peer: lostPeer}}
+		return testing.AllocsPerRun(10, func() {
+			clear(f.suspects)
+			f.check(t.Context(), peers)
+			f.check(t.Context(), peers) // Only the second check lists the sessions.
+			f.duty.endGroups(t.Context(), groups, map[registry.NodeID]Group{})
+		})
+	}
+	const few, many = 100, 1100
+	if small, large := allocations(few), allocations(many); large-small > (many-few)/10 {
+		t.Errorf("%.0f allocations beside %d healthy sessions, and %.0f beside %d", small, few, large, many)
 	}
 }

@@ -37,6 +37,17 @@ type suspect struct {
 	progress  map[registry.ProducerID]progress
 }
 
+// batch identifies the latest batch that may have opened a session of a group.
+type batch struct{ epoch, index uint64 }
+
+func lastBatch(v *store.View, g Group) batch {
+	epoch, _, _, index, _ := v.Origin(g.Peer)
+	if g.Epoch > 0 && epoch >= g.Epoch { // From now on, batches of earlier epochs are ignored.
+		index = 0
+	}
+	return batch{g.Epoch, index}
+}
+
 // progress is how far an nsqd has come in registering an orphan's names with a serving peer.
 type progress struct {
 	missing int       // The number of names that it has not registered.
@@ -92,11 +103,11 @@ func (s *superseded) find(v *store.View, group Group, peers map[registry.NodeID]
 	var remaining, compared []registry.ProducerID
 	for _, producer := range suspect.producers {
 		_, sessions, _ := v.Producer(producer)
-		i := slices.IndexFunc(sessions, func(session registry.SessionState) bool { return group.Has(session.ID) })
-		if i < 0 {
+		orphan, isOpen := group.sessionOf(sessions)
+		if !isOpen {
 			continue
 		}
-		orphan, live := sessions[i].ID, liveSessions(sessions, peers)
+		live := liveSessions(sessions, peers)
 		withdrawal := s.duty.LastWithdrawal(producer)
 		outdated := withdrawal.At.After(failedAt) && (withdrawal.Closed || len(live) > 0)
 		compare := !outdated && len(live) > 0 && len(compared) < maxComparisons
@@ -119,7 +130,7 @@ func (s *superseded) find(v *store.View, group Group, peers map[registry.NodeID]
 }
 
 // track returns the suspect for a group. It has producers only if the group has committed nothing
-// since the previous check: a peer that still commits is slow, not lost. All sessions are scanned
+// since the previous check: a peer that still commits is slow, not lost. Its sessions are listed
 // once, when that first happens.
 func (s *superseded) track(v *store.View, group Group) *suspect {
 	last, known := lastBatch(v, group), s.suspects[group.Peer]
@@ -136,12 +147,7 @@ func (s *superseded) track(v *store.View, group Group) *suspect {
 		known = &suspect{since: since, lastBatch: last, progress: measured}
 		s.suspects[group.Peer] = known
 	case !known.loaded:
-		known.loaded = true
-		for _, session := range v.Sessions() {
-			if group.Has(session.ID) {
-				known.producers = append(known.producers, session.Producer)
-			}
-		}
+		known.loaded, known.producers = true, slices.Collect(group.NSQDs(v))
 	}
 	return known
 }

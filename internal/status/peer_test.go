@@ -144,14 +144,22 @@ func (p *peer) status() api.Status {
 // connect commits a session of the nsqd at a host, which connects from the IP address source.
 func (p *peer) connect(host, source string) {
 	p.t.Helper()
+	p.propose(p.newSession(host, source))
+}
+
+func (p *peer) newSession(host, source string) registry.OpenSession {
 	p.sessions.opened++
-	open := registry.OpenSession{
+	return registry.OpenSession{
 		Session:  registry.SessionID{Node: p.node.ID(), Epoch: p.node.Epoch(), Seq: p.sessions.opened},
 		Producer: registry.ProducerInfo{BroadcastAddress: host, TCPPort: 4150, RemoteAddress: source + ":1"},
 	}
+}
+
+func (p *peer) propose(commands ...registry.Command) {
+	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), testutil.Timeout)
 	defer cancel()
-	if _, _, err := p.node.Propose(ctx, open); err != nil {
+	if _, _, err := p.node.Propose(ctx, commands...); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -167,7 +175,7 @@ func leaderOf(t *testing.T, peers []*peer) (leader *peer, followers []*peer) {
 
 // fakeSessions implements status.Sessions. Only pending may change while the peer runs.
 type fakeSessions struct {
-	opened  uint64 // opened numbers the sessions of peer.connect.
+	opened  uint64 // opened numbers the sessions of peer.newSession.
 	stats   session.Stats
 	silent  []registry.ProducerID
 	shared  []api.SharedAddress

@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 )
 
@@ -66,6 +68,35 @@ func TestStatusCountsNSQDsOfFormerMembers(t *testing.T) {
 			}
 			return nil
 		})
+	})
+}
+
+// For 45 s after an election or a start, the leader reports a group of orphans for each healthy peer. It is empty.
+func TestStatusDoesNotReadHealthySessions(t *testing.T) {
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		peers := startCluster(t, network, 3)
+		allocations := func(newSessions int) float64 {
+			p := peers[0]
+			var commands []registry.Command
+			for range newSessions {
+				commands = append(commands, p.newSession(fmt.Sprint("nsqd", p.sessions.opened), "192.0.2.1"))
+			}
+			for part := range slices.Chunk(commands, 100) {
+				p.propose(part...)
+			}
+			time.Sleep(time.Minute) // A peer that has just started looks for its nsqds among all.
+			leader, _ := leaderOf(t, peers)
+			leader.node.HandOver(t.Context())
+			time.Sleep(pollInterval)
+			if len(p.node.Orphans(t.Context())) == 0 {
+				t.Fatal("the new leader reports no group")
+			}
+			return testing.AllocsPerRun(10, func() { p.status() })
+		}
+		const added = 1500 // The count includes what the peers allocate in the background, which varies.
+		if small, large := allocations(1), allocations(added); large-small > added/2 {
+			t.Errorf("a status has %.0f allocations, and %.0f with %d more sessions", small, large, added)
+		}
 	})
 }
 
