@@ -142,7 +142,7 @@ func plainLookup(t *testing.T, n *fakeNode, name, network string) string {
 				topic.Producers = append(topic.Producers, v.Network(network).Seen(l.Info()))
 			}
 		}
-		if v.Exists(name, "") {
+		if v.ShowsTopic(name) {
 			response = topic
 		}
 	})
@@ -161,6 +161,11 @@ func randomCommand(random *rand.Rand, v *store.View, origin registry.NodeID) reg
 	topic, channel := pickOne(random, propertyTopics...), pickOne(random, "c", "d", "e#ephemeral")
 	info := nsqd(pickOne(random, "n1", "n2", "n3"))
 	info.RemoteAddress, info.TopologyZone = fmt.Sprint("10.0.0.1:", index), pickOne(random, "", "<\"é\u2028&")
+	if random.IntN(2) == 0 { // A session that is opened then changes nothing that lookups show.
+		if known, _, found := v.Producer(info.ID()); found {
+			info = known
+		}
+	}
 	if random.IntN(8) == 0 {
 		info.Hostname = "replacement"
 	}
@@ -173,6 +178,11 @@ func randomCommand(random *rand.Rand, v *store.View, origin registry.NodeID) reg
 	}
 	if duties := leaderCommands(random, v); len(duties) > 0 && random.IntN(6) == 0 {
 		return pickOne(random, duties...)
+	}
+	_, sessions, _ := v.Producer(p)
+	if len(sessions) > 1 && random.IntN(4) == 0 { // The holders of a topic matter only beside a silent session.
+		return pickOne[registry.Command](random,
+			registry.SuspendSession{Session: id, Producer: p}, registry.ResumeSession{Session: id, Producer: p})
 	}
 	if random.IntN(2) == 0 {
 		return pickOne[registry.Command](random,

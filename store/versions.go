@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
@@ -43,11 +44,17 @@ func (v *View) ProducerChangedAfter(p registry.ProducerID, index uint64) bool {
 
 // invalidate raises the versions of the lookups that read a row. It is called for every row that is added, overwritten
 // or removed, so a new command needs no change here. A new kind of row that View.Topic reads does.
-func (c *Change) invalidate(t table, key []byte, overwritten bool) {
+//
+// An nsqd joins and leaves the peers one after another, but lookups do not show which of them have it. Every holder of
+// a registration has a session, so the holders and sessions matter only while a session is suspended.
+func (c *Change) invalidate(t table, key, old, value []byte) {
+	overwritten := old != nil && value != nil
 	switch t {
 	case producersTable:
 		c.versions.of(string(key)).Store(c.meta.Index)
-		c.invalidateTopicsOf(registry.ProducerID(key))
+		if !overwritten || !isSameToLookups(old, value) {
+			c.invalidateTopicsOf(registry.ProducerID(key))
+		}
 	case topicsTable:
 		switch topic, rest := splitKey(key); {
 		case len(rest) == 0, rest[0] == channelTag:
@@ -55,7 +62,9 @@ func (c *Change) invalidate(t table, key []byte, overwritten bool) {
 				c.invalidateTopic(string(topic))
 			}
 		case rest[0] == producerTag:
-			c.invalidateTopic(string(topic))
+			if !overwritten || !c.isListedAlike(rest[1:], old, value) {
+				c.invalidateTopic(string(topic))
+			}
 		}
 	case peersTable:
 		switch key[0] {
@@ -67,6 +76,21 @@ func (c *Change) invalidate(t table, key []byte, overwritten bool) {
 			c.versions.addresses.Store(c.meta.Index)
 		}
 	}
+}
+
+// isSameToLookups reports whether lookups cannot tell two rows of an nsqd apart.
+func isSameToLookups(before, after []byte) bool {
+	var was, is producerRow
+	isValid := was.decode(before) && is.decode(after)
+	return isValid && bytes.Equal(was.info, is.info) && !was.hasSuspended() && !is.hasSuspended()
+}
+
+// isListedAlike reports whether lookups cannot tell two rows of an nsqd's registration of a topic apart.
+func (c *Change) isListedAlike(nsqd, before, after []byte) bool {
+	var was, is registration
+	var producer producerRow
+	isValid := was.decode(before) && is.decode(after) && producer.decode(c.get(producersTable, nsqd))
+	return isValid && was.tombstonedAt == is.tombstonedAt && !producer.hasSuspended()
 }
 
 func (c *Change) invalidateTopic(topic string) { c.versions.of(topic).Store(c.meta.Index) }

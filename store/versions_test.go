@@ -25,6 +25,15 @@ func TestWhichChangesInvalidateALookup(t *testing.T) {
 		{"repair lists the nsqd", advance(registry.RepairList), true, false},
 		{"repair ends", advance(registry.RepairDone), true, false},
 		{"channel registered", register(nodeA, 1, "p1", "t", "c"), false, false},
+		{"second session", open(nodeB, 1, "p1"), false, false},
+		{"second holder", register(nodeB, 1, "p1", "t", ""), false, false},
+		{"second session closed", closing(nodeB, 1, "p1"), false, false},
+		{"first session silent", suspend(nodeA, 1, "p1"), true, false},
+		{"session beside a silent one", open(nodeB, 2, "p1"), true, false},
+		{"holder beside a silent one", register(nodeB, 2, "p1", "t", ""), true, false},
+		{"only the silent holder remains", unregister(nodeB, 2, "p1", "t", ""), true, false},
+		{"first session resumed", resume(nodeA, 1, "p1"), true, false},
+		{"session without topics closed", closing(nodeB, 2, "p1"), false, false},
 		{"tombstone", tombstone("t", "p1:4151"), true, false},
 		{"nsqd silent", suspend(nodeA, 1, "p1"), true, false},
 		{"nsqd drained", drained("p1"), true, false},
@@ -49,6 +58,34 @@ func TestWhichChangesInvalidateALookup(t *testing.T) {
 		expect(t, "lookup at the snapshot", v.LookupChangedAfter("other", w.index), false)
 		return nil
 	})
+}
+
+func TestLookupThatDiffersIsInvalidated(t *testing.T) {
+	t.Parallel()
+	for seed := range 40 {
+		w, log := newWorld(t), newRandomLog(seed)
+		w.must(raiseTo(store.RepairFormat))
+		for _, topic := range log.topics { // Most commands then concern nsqds that two peers have.
+			for _, node := range []registry.NodeID{nodeA, nodeB} {
+				w.doAll(open(node, 1, "p1"), register(node, 1, "p1", topic, ""))
+			}
+		}
+		lookups, index := map[string]string{}, uint64(0)
+		for range 100 {
+			w.view(func(v *store.View) error {
+				for _, topic := range log.topics {
+					lookup := fmt.Sprint(v.Topic(topic))
+					if index > 0 && lookup != lookups[topic] && !v.LookupChangedAfter(topic, index) {
+						return fmt.Errorf("seed %d, index %d: %s has become %s", seed, w.index, lookups[topic], lookup)
+					}
+					lookups[topic] = lookup
+				}
+				return nil
+			})
+			index = w.index
+			w.doAll(log.entries(w, 1+seed%2, func(*store.Change, registry.Result) {})...)
+		}
+	}
 }
 
 func TestOnlyAChangedProducerMustBeReadAgain(t *testing.T) {
