@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,7 +38,7 @@ func (f *Fleet) start(ctx context.Context, requests *atomic.Int64) (*runningFlee
 
 // restart keeps to its schedule even if earlier nsqds are not back yet, so that slow servers do not get less load.
 func (f *runningFleet) restart(ctx context.Context, job *Restart) Result {
-	tallies := each(f.NSQDs, func(i int, t *tally) {
+	tallies := each(cmp.Or(job.Limit, f.NSQDs), func(i int, t *tally) {
 		time.Sleep(time.Until(job.stopTime(i, f.NSQDs)))
 		t.disconnects = f.disconnects(i)
 		f.stopNSQD(i)

@@ -147,6 +147,7 @@ type Restart struct {
 	Start    time.Time     // When the first nsqd stops.
 	For      time.Duration // The stops are spread evenly over this time.
 	Downtime time.Duration // How long each nsqd stays down.
+	Limit    int           // If it is not 0, the schedule ends after this many nsqds.
 }
 
 // Rollout tells consumers when each nsqd stops. It repeats the jobs of the process that runs the nsqds.

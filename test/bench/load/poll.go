@@ -40,7 +40,7 @@ func (p *Poll) run(ctx context.Context) Result {
 // notifyStops notifies the consumers of each nsqd's topics when that nsqd stops. Following the schedule saves the
 // connection that a real consumer has to each nsqd.
 func (r *Rollout) notifyStops(ctx context.Context, byTopic map[string][]*poller) {
-	for i := range r.Fleet.NSQDs {
+	for i := range cmp.Or(r.Restart.Limit, r.Fleet.NSQDs) {
 		select {
 		case <-ctx.Done():
 			return
@@ -86,12 +86,14 @@ func (c *poller) run(ctx context.Context, interval time.Duration, t *tally) {
 	defer c.close()
 	ticker := time.NewTicker(1 + rand.N(interval))
 	defer ticker.Stop()
+	// A reset at every tick would add the timer's delay to each interval.
+	setInterval := sync.OnceFunc(func() { ticker.Reset(interval) })
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			ticker.Reset(interval)
+			setInterval()
 		case <-c.recheck:
 		}
 		start := time.Now()

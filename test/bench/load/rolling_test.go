@@ -33,6 +33,16 @@ func TestRestartRegistersAgain(t *testing.T) {
 	}
 }
 
+func TestRestartEndsAtLimit(t *testing.T) {
+	address, _ := daemon(t, "")
+	fleet := &Fleet{Addresses: []string{address}, NSQDs: 6, Topics: 1}
+	restart := &Restart{Start: time.Now(), For: 10 * time.Millisecond, Limit: 2}
+	a := serve(t, Job{Fleet: fleet}, Job{Restart: restart})[1]
+	if a.Error != "" || a.Result.Ops != restart.Limit {
+		t.Errorf("got %+v, want %d restarts", a, restart.Limit)
+	}
+}
+
 func TestFleetCountsDisconnects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
