@@ -93,7 +93,8 @@ func parse(args []string) (options, []string, error) {
 	fs.IntVar(&o.nsqds, "nsqds", 5000, "`number` of nsqds in the part crowd")
 	fs.DurationVar(&o.crowdFor, "crowd-for", 4*time.Minute, "`duration` of the part crowd")
 	fs.DurationVar(&o.startWithin, "start-within", 0, "`duration` in which the nsqds of the part crowd start; 0 is all at once")
-	fs.DurationVar(&o.rollingFor, "rolling-for", 2*time.Minute, "`duration` of each restart in the part rolling")
+	fs.DurationVar(&o.rollingFor, "rolling-for", 2*time.Minute,
+		"`duration` of a restart of all nsqds in the parts rolling and rolling-cost")
 	fs.StringVar(&o.baselineCommit, "baseline-commit", "", "`commit` from which to build the baseline")
 	fs.IntVar(&o.failovers, "failovers", 50, "`number` of kills, and of freezes, in the part failover")
 	fs.DurationVar(&o.stabilityFor, "stability-for", time.Minute, "`duration` of the part stability")

@@ -64,6 +64,8 @@ const (
 	Quiet  Condition = "quiet"
 	Writes Condition = "unrelated writes"
 	Misses Condition = "cache misses"
+	// BusyWrites is Writes with four times the connections, at the leader as well as at a follower.
+	BusyWrites Condition = "unrelated writes, 128 connections"
 )
 
 // FleetWorkload names lookups of topics that have the given number of nsqds each.
@@ -89,6 +91,7 @@ const (
 
 	IdleFleet      = "idle nsqds"
 	IdleCluster    = "idle cluster"
+	Memory         = "memory with 20 nsqds and 200 lookups a second"
 	OneConnection  = "lookup on a follower, 1 connection"
 	BeforeFallback = "lookup with a quorum" // The control of Fallback, on the same peers.
 )
@@ -121,6 +124,8 @@ const (
 	RollingAll   = "rolling restart, all nsqds on each topic"
 	// RollingWatchers has the topology of RollingAll, but its consumers only watch.
 	RollingWatchers = "rolling restart, only watchers"
+	// RollingCost has the topology of RollingTenth, but its consumers only poll, because nsqlookupd has no watches.
+	RollingCost = "rolling restart, only polls"
 
 	Watchers    = "consumers' watches"
 	Restarting  = "nsqds that restart"
@@ -269,14 +274,20 @@ func goals(s Sizes) []Goal {
 	value := func(name, workload, system, metric, unit string, b bound, limit float64, worst bool) {
 		all = append(all, Goal{Name: name, Of: Key{workload, system, metric}, Unit: unit, bound: b, limit: limit, worst: worst})
 	}
+	// againstOther is a goal against another system, followed by the ratio that the baseline reaches.
+	againstOther := func(name, workload, metric, role, other string, b bound, limit float64) {
+		ratio(name, workload, metric, Lookupd+role, other, b, limit)
+		ratio(name, workload, metric, Baseline+role, other, reported, 0)
+	}
 
 	small, large := LookupWorkload(s.Small, 128), LookupWorkload(s.Large, 128)
-	single := LookupWorkload(s.Small, 1)
-	ratio(single, single, Rate, Lookupd+Leader, NSQ, reported, 0)
-	ratio(single, single, Rate, Lookupd+Follower, NSQ, reported, 0)
+	single, busy := LookupWorkload(s.Small, 1), FleetWorkload(s.FleetNSQDs[0], BusyWrites)
+	for _, role := range []string{Leader, Follower} {
+		againstOther(single+", p50", single, P50, role, NSQ, atMost, 1.8)
+		againstOther(small, small, Rate, role, NSQ, atLeast, 1.1)
+		againstOther(busy, busy, Rate, role, NSQ, atLeast, 1.5)
+	}
 	ratio(small, small, Rate, Lookupd+Leader+Stale, NSQ, atLeast, 1.1)
-	ratio(small, small, Rate, Lookupd+Leader, NSQ, atLeast, 0.85)
-	ratio(small, small, Rate, Lookupd+Follower, NSQ, atLeast, 0.85)
 	ratio(large, large, Rate, Lookupd+Leader, NSQ, atLeast, 40)
 	ratio(large, large, Rate, Lookupd+Follower, NSQ, atLeast, 40)
 	ratio(small, small, Rate, Lookupd, Etcd, reported, 0)
@@ -295,12 +306,14 @@ func goals(s Sizes) []Goal {
 	misses := FleetWorkload(s.FleetNSQDs[1], Misses)
 	ratio(misses+", CPU", misses, CPU, Lookupd+Follower, NSQ, atMost, 1)
 
-	one, many, most := RegisterWorkload(1), RegisterWorkload(64), RegisterWorkload(256)
-	ratio(many, many, Rate, Lookupd, Etcd, atLeast, 1)
-	ratio(most, most, Rate, Lookupd, Etcd, atLeast, 1)
+	one, many := RegisterWorkload(1), RegisterWorkload(64)
+	for _, role := range []string{Leader, Follower} {
+		againstOther(one, one, Rate, role, Etcd+role, atLeast, 1)
+	}
+	for _, w := range []string{RegisterWorkload(8), many, RegisterWorkload(256)} {
+		againstOther(w, w, Rate, "", Etcd, atLeast, 1)
+	}
 	ratio(many+", CPU", many, CPU, Lookupd, Baseline, reported, 0)
-	ratio(one+", p50", one, P50, Lookupd+Leader, Etcd+Leader, atMost, 2)
-	ratio(one+", p50", one, P50, Lookupd+Follower, Etcd+Follower, atMost, 2)
 	value(RepeatWorkload(64)+", log entries", RepeatWorkload(64), Lookupd, Entries, "entries", atMost, 0, true)
 	ratio(RepeatWorkload(64), RepeatWorkload(64), Rate, Lookupd, NSQ, atLeast, 0.5)
 
@@ -349,7 +362,9 @@ func goals(s Sizes) []Goal {
 	ratio(Isolated+", p50", Isolated, P50, Lookupd+Follower, Baseline+Follower, atMost, 1+noise)
 	ratio(OneConnection, OneConnection, Rate, Lookupd+Follower, Baseline+Follower, atLeast, 1-noise)
 	value(IdleCluster+", CPU of all three peers", IdleCluster, Lookupd, Percent, "% of a core", reported, 0, false)
-	ratio(IdleCluster+", CPU", IdleCluster, Percent, Lookupd, Etcd, atMost, 1.5)
+	againstOther(IdleCluster+", CPU", IdleCluster, Percent, "", Etcd, atMost, 1)
+	value(Memory+", largest peer", Memory, Lookupd, PeakAnonymous, "MB", reported, 0, false)
+	againstOther(Memory, Memory, PeakAnonymous, "", NSQ, atMost, 2)
 	value(Churn+", CPU of all three peers", Churn, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(Churn+", disk writes of all three peers", Churn, Lookupd, Written, "MB/s", reported, 0, false)
 	ratio(Churn+", CPU", Churn, Percent, Lookupd, Baseline, atMost, 1+noise)
@@ -364,6 +379,7 @@ func goals(s Sizes) []Goal {
 	value(crowd+", all nsqds there", Crowd, Starting, Seconds, "s", reported, 0, false)
 	value(crowd+", CPU of all three peers", Crowd, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(crowd+", memory of a peer", Crowd, Lookupd, MB, "MB", reported, 0, false)
+	againstOther(RollingCost+", CPU of a lookup", RollingCost, CPU, "", NSQ3, atMost, 0.5)
 	for _, w := range []string{RollingTenth, RollingAll, RollingWatchers} {
 		refusals := reported // Polls can overload the machine.
 		if w == RollingWatchers {

@@ -62,6 +62,7 @@ func groups() []group {
 		{[]string{"return"}, (*Bench).returns, target.NSQ},
 		{[]string{"isolated"}, (*Bench).isolated, target.NSQ | target.Etcd},
 		{[]string{"follower"}, (*Bench).follower, 0},
+		{[]string{"memory"}, (*Bench).memory, target.NSQ},
 		{[]string{"idle"}, (*Bench).idle, 0},
 		{[]string{"idle-repair"}, (*Bench).idleRepair, 0},
 		{[]string{"churn"}, (*Bench).churn, target.NSQ},
@@ -80,6 +81,7 @@ func groups() []group {
 		{[]string{"answers"}, (*Bench).answers, 0},
 		{[]string{"crowd"}, (*Bench).crowd, 0},
 		{[]string{"rolling"}, (*Bench).rolling, 0},
+		{[]string{"rolling-cost"}, (*Bench).rollingCost, target.NSQ},
 		{[]string{"flood"}, (*Bench).flood, target.NSQ},
 	}
 }

@@ -17,6 +17,7 @@ import (
 const (
 	fleetTopics      = 100
 	fleetConnections = 32
+	busyConnections  = 128 // See report.BusyWrites.
 	writeInterval    = 50 * time.Millisecond
 )
 
@@ -25,7 +26,10 @@ func (b *Bench) fleet(ctx context.Context) error {
 	matched := false
 	for i, nsqds := range b.Run.Sizes.FleetNSQDs {
 		conditions := []report.Condition{report.Quiet, report.Writes}
-		if i == 1 {
+		switch i {
+		case 0:
+			conditions = append(conditions, report.BusyWrites)
+		case 1:
 			conditions = append(conditions, report.Misses)
 		}
 		conditions = slices.DeleteFunc(conditions, func(c report.Condition) bool {
@@ -83,30 +87,42 @@ func (b *Bench) fleetLookups(
 	if err != nil {
 		return err
 	}
-	var quiet []contender
+	lengths := map[*target.Target]int{}
 	for _, t := range targets {
-		length, err := verifyFleet(ctx, lookupServer(t), fleet)
-		if err != nil {
+		if lengths[t], err = verifyFleet(ctx, lookupServer(t), fleet); err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
-		b.logf("%s returns %d nsqds in %d bytes", t.Name, nsqds, length)
-		sample := func(context.Context) (load.Result, error) {
+		b.logf("%s returns %d nsqds in %d bytes", t.Name, nsqds, lengths[t])
+	}
+	lookups := func(p place, connections int) contender {
+		return contender{system: p.system, target: p.target, sample: func(context.Context) (load.Result, error) {
 			return client.Do(load.Job{Get: &load.Get{
-				Window: b.Window, Addresses: []string{lookupServer(t).HTTP}, Connections: fleetConnections,
-				Path: lookupPath, Topics: fleetTopics, Length: length,
+				Window: b.Window, Addresses: p.addresses(), Connections: connections,
+				Path: lookupPath, Topics: fleetTopics, Length: lengths[p.target],
 			}})
-		}
-		quiet = append(quiet, contender{system: lookupSystem(t), target: t, sample: sample})
+		}}
 	}
 	for _, condition := range conditions {
 		if err := waitIdle(ctx, targets...); err != nil {
 			return err
 		}
-		name, all := report.FleetWorkload(nsqds, condition), slices.Clone(quiet)
+		name, connections := report.FleetWorkload(nsqds, condition), fleetConnections
+		if condition == report.BusyWrites {
+			connections = busyConnections
+		}
+		var all []contender
+		for _, t := range targets {
+			server := place{lookupSystem(t), t, func() []string { return []string{lookupServer(t).HTTP} }}
+			all = append(all, lookups(server, connections))
+			hasLeader := len(t.Nodes) > 1
+			if hasLeader && condition == report.BusyWrites {
+				all = append(all, lookups(leaderOf(t), connections))
+			}
+		}
 		switch condition {
 		case report.Quiet:
 			err = b.contest(ctx, name, all...)
-		case report.Writes:
+		case report.Writes, report.BusyWrites:
 			for i := range all {
 				all[i] = b.withUnrelatedWrites(name, all[i])
 			}

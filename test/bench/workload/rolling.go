@@ -20,6 +20,8 @@ const (
 	reconnectMargin = 15 * time.Second
 	// overloadShare is the share of all cores above which the peers and the clients have overloaded the machine.
 	overloadShare = 0.8
+	// services is the number of groups in a fleet that has a tenth of its nsqds on each topic.
+	services = 10
 )
 
 // rollingScenario is a topology and the consumers on it. In each, a tenth of Sizes.Consumers watch their topic.
@@ -38,7 +40,7 @@ func (s rollingScenario) allowsRefusals(cpuShare float64) bool {
 func (b *Bench) rolling(ctx context.Context) error {
 	var errs []error
 	for _, s := range []rollingScenario{
-		{name: report.RollingTenth, groups: 10},
+		{name: report.RollingTenth, groups: services},
 		{name: report.RollingAll, groups: 1},
 		{name: report.RollingWatchers, groups: 1, onlyWatchers: true},
 	} {
@@ -89,10 +91,7 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	}
 	b.logf("%s: %d nsqds have registered", s.name, fleet.NSQDs)
 
-	restart := load.Restart{Start: time.Now().Add(rollingMargin), For: b.RollingFor, Downtime: away}
-	if b.Quick {
-		restart.For /= 60
-	}
+	restart := b.scheduleRestart()
 	consumers, err := b.startConsumers(ctx, s, t, &c, load.Rollout{Fleet: *fleet, Restart: restart})
 	if err != nil {
 		return err
@@ -137,6 +136,15 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	return errors.Join(result.check(), verifyErr)
 }
 
+// scheduleRestart returns a rolling restart that leaves the consumers time to start.
+func (b *Bench) scheduleRestart() load.Restart {
+	restart := load.Restart{Start: time.Now().Add(rollingMargin), For: b.RollingFor, Downtime: away}
+	if b.Quick {
+		restart.For /= 60
+	}
+	return restart
+}
+
 // rollingConsumers is the running consumers of a rolling restart. They run until they get Job.Stop.
 type rollingConsumers struct {
 	pollers  []*load.Process
@@ -148,43 +156,48 @@ type rollingConsumers struct {
 func (b *Bench) startConsumers(
 	ctx context.Context, s rollingScenario, t *target.Target, c *clients, rollout load.Rollout,
 ) (running rollingConsumers, err error) {
-	first := rollout.Fleet.NSQDs
-	perProcess, watchers := b.Run.Sizes.Consumers/crowdProcesses, b.Run.Sizes.Consumers/10
-	interval := pollEvery
-	if b.Quick {
-		interval /= 60
+	if s.onlyWatchers {
+		running.watchers, err = c.start(ctx, load.Job{})
+	} else {
+		running.watchers, err = c.startLowPriority(ctx)
 	}
-	// Real consumers run on other machines. The low priority keeps these from taking the peers' cores.
-	startProcess := func() (*load.Process, error) {
-		if s.onlyWatchers {
-			return c.start(ctx, load.Job{})
-		}
-		return c.startLowPriority(ctx)
+	if err == nil && !s.onlyWatchers {
+		running.pollers, err = b.startPollers(ctx, t, c, rollout, b.Run.Sizes.Consumers)
 	}
-	watcher, err := startProcess()
 	if err != nil {
 		return running, err
 	}
-	for i := 0; i < crowdProcesses && !s.onlyWatchers; i++ {
-		poller, err := startProcess()
-		if err != nil {
-			return running, err
-		}
-		_, err = poller.Do(load.Job{Poll: &load.Poll{
-			Addresses: t.HTTP(), First: first + i*perProcess, Consumers: perProcess, Topics: fleetTopics,
-			Every: interval, Rollout: &rollout,
-		}})
-		if err != nil {
-			return running, err
-		}
-		running.pollers = append(running.pollers, poller)
-	}
-	running.watchers = watcher
-	_, err = watcher.Do(load.Job{Watch: &load.Watch{
-		Addresses: t.HTTP(), First: first, Consumers: watchers, Topics: fleetTopics,
+	_, err = running.watchers.Do(load.Job{Watch: &load.Watch{
+		Addresses: t.HTTP(), First: rollout.Fleet.NSQDs, Consumers: b.Run.Sizes.Consumers / 10, Topics: fleetTopics,
 		Ramp: rollingMargin, Rollout: rollout,
 	}})
 	return running, err
+}
+
+// startPollers starts consumers that poll until they get Job.Stop.
+func (b *Bench) startPollers(
+	ctx context.Context, t *target.Target, c *clients, rollout load.Rollout, consumers int,
+) (pollers []*load.Process, _ error) {
+	perProcess, interval := consumers/crowdProcesses, pollEvery
+	if b.Quick {
+		interval /= 60
+	}
+	for i := range crowdProcesses {
+		// Real consumers run on other machines. The low priority keeps these from taking the peers' cores.
+		poller, err := c.startLowPriority(ctx)
+		if err != nil {
+			return nil, err
+		}
+		_, err = poller.Do(load.Job{Poll: &load.Poll{
+			Addresses: t.HTTP(), First: rollout.Fleet.NSQDs + i*perProcess, Consumers: perProcess, Topics: fleetTopics,
+			Every: interval, Rollout: &rollout,
+		}})
+		if err != nil {
+			return nil, err
+		}
+		pollers = append(pollers, poller)
+	}
+	return pollers, nil
 }
 
 // stopPolls stops all pollers at once and returns the sum of their results. It returns nil if there are none.
@@ -229,21 +242,9 @@ func (b *Bench) watchPeers(
 		before[n] = n.Usage()
 	}
 	clientsBefore := c.usage()
-	peak := map[string]int64{"VmRSS": 0, "RssAnon": 0}
-	for done := false; !done; {
-		select {
-		case o, done = <-job:
-		case <-time.After(100 * time.Millisecond):
-		}
-		for _, n := range t.Nodes {
-			for field := range peak {
-				bytes, err := n.Memory(field)
-				if err != nil {
-					return outcome{err: fmt.Errorf("memory of %s: %w", n.Name(), err)}, 0
-				}
-				peak[field] = max(peak[field], bytes)
-			}
-		}
+	o, peaks := watchMemory(job, t)
+	if o.err != nil {
+		return o, 0
 	}
 	var busiest, all float64
 	for _, n := range t.Nodes {
@@ -258,7 +259,7 @@ func (b *Bench) watchPeers(
 	add(t.Name, report.Percent, 100*all/elapsed)
 	add(report.BusiestPeer, report.Percent, 100*busiest/elapsed)
 	add(report.BusiestPeer, report.CPUSeconds, busiest)
-	add(report.BusiestPeer, report.PeakResident, float64(peak["VmRSS"])/1e6)
-	add(report.BusiestPeer, report.PeakAnonymous, float64(peak["RssAnon"])/1e6)
+	add(report.BusiestPeer, report.PeakResident, peaks[t].resident)
+	add(report.BusiestPeer, report.PeakAnonymous, peaks[t].anonymous)
 	return o, (all + allClients) / elapsed / float64(runtime.NumCPU())
 }

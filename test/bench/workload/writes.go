@@ -21,7 +21,7 @@ func (b *Bench) register(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, sessions := range []int{1, 64, 256} {
+		for _, sessions := range []int{1, 8, 64, 256} {
 			if err := b.registerFrom(ctx, sessions, append(targets, etcd)); err != nil {
 				return err
 			}
