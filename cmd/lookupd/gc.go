@@ -14,6 +14,8 @@ const (
 	// The heap may grow between two collections by what the peer currently allocates in gcWindow. With Go's default and
 	// a small registry, a busy peer spends a quarter of its time in the collector.
 	gcWindow = 2 * time.Second
+	// Below smallHeap, the window shrinks with the live heap, because each collection costs that much less.
+	smallHeap = 16 << 20
 	// maxGCHeadroom limits that growth, unless the live heap is larger.
 	maxGCHeadroom = 64 << 20
 	// A peer that allocates little gets half of its live heap, up to quietGCHeadroom, and at least minGOGC percent.
@@ -62,6 +64,7 @@ func (t *gcTuner) gogc(u use) int {
 	t.recent = max(t.recent-t.recent/intervals, (u.allocated-t.allocated)*intervals)
 	t.allocated = u.allocated
 	live := max(u.live, minHeap)
-	quiet, busy := min(live/2, quietGCHeadroom), min(t.recent, max(live, maxGCHeadroom))
+	garbage := t.recent * min(live, smallHeap) / smallHeap
+	quiet, busy := min(live/2, quietGCHeadroom), min(garbage, max(live, maxGCHeadroom))
 	return max(minGOGC, int(max(quiet, busy)*100/live))
 }

@@ -17,7 +17,8 @@ func TestGOGCFollowsTheRateOfAllocation(t *testing.T) {
 	}{
 		{"before the first collection", time.Second, 0, 0, 50},
 		{"ordinary load", time.Minute, 8 * mib, mib, 50},
-		{"start of a burst", gcTuneInterval, 8 * mib, 20 * mib, 500},
+		{"steady lookups in a small heap", time.Minute, 4 * mib, 4 * mib, 50},
+		{"start of a burst", gcTuneInterval, 16 * mib, 20 * mib, 250},
 		{"burst", time.Second, 8 * mib, 200 * mib, 800},
 		{"after the burst", 15 * time.Second, 8 * mib, mib, 50},
 		{"burst in a large heap", time.Minute, 200 * mib, 200 * mib, 100},
