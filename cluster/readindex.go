@@ -40,7 +40,7 @@ const (
 	// fastestLifetime is how long the leader keeps to the fastest voters before it asks all of them again.
 	fastestLifetime = time.Second
 	// minHedgeDelay is how long it waits for them beyond twice their usual time.
-	minHedgeDelay = 20 * time.Millisecond
+	minHedgeDelay = 3 * time.Millisecond
 )
 
 // majority is the voters that were the first to confirm a term when the leader asked all of them.
@@ -226,18 +226,13 @@ func (r *readIndex) confirm(ctx context.Context, term uint64) error {
 	defer context.AfterFunc(r.leader.current().ctx, cancel)()
 	voters := r.raft.voters()
 	req := &peerpb.ConfirmRequest{Term: term, ClusterId: r.self.ClusterID()}
-	isFresh := time.Since(r.fastest.at) < fastestLifetime
-	if isFresh && isQuorum(voters, r.fastest.ids...) {
-		if r.askFastest(ctx, req) {
-			return nil
-		}
-		r.fastest.ids = nil // The rest of the lifetime passes without another try.
+	knowsFastest := time.Since(r.fastest.at) < fastestLifetime && isQuorum(voters, r.fastest.ids...)
+	if knowsFastest && r.askFastest(ctx, req) {
+		return nil
 	}
 	start := time.Now()
 	ids, err := r.askAll(ctx, voters, req)
-	if !isFresh {
-		r.fastest = majority{ids: ids, at: start, took: time.Since(start)}
-	}
+	r.fastest = majority{ids: ids, at: start, took: time.Since(start)}
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
@@ -79,7 +80,8 @@ func (n *Network) acquireDirect(to registry.NodeID) *directConn {
 	if n.disconnected || calls == nil || !calls.isOpen() || calls.conn.protocol < directProtocol {
 		return nil
 	}
-	if calls.companion == nil || calls.companion.ended() {
+	// The backoff applies after a successful dial too, because an overloaded peer abandons many calls.
+	if calls.companion == nil || calls.companion.ended() && time.Since(calls.companion.since) >= redialBackoff {
 		calls.companion = n.dialDirectLocked(calls.conn)
 	}
 	if !calls.companion.isOpen() || !calls.companion.direct.inUse.TryLock() {

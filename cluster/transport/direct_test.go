@@ -3,6 +3,8 @@ package transport_test
 import (
 	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,6 +79,27 @@ func TestLateResponseDoesNotReachTheNextCall(t *testing.T) {
 		if got := len(a.Connections()); got != 2 {
 			t.Errorf("%d connections are open, want the direct one back", got)
 		}
+	})
+}
+
+func TestAbandonedCallsCauseFewHandshakes(t *testing.T) {
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		var handshakes atomic.Int32
+		known.open(t, nodeB, slowTerms(), func(c *transport.Config) {
+			c.OnHandshake = func(net.Addr, error) { handshakes.Add(1) }
+		})
+		a := known.open(t, nodeA, &handler{})
+		openDirect(t, a)
+		handshakes.Store(0)
+		for range 100 {
+			if _, err := echoTerm(within(t, redialBackoff/20), a, 1); err == nil {
+				t.Fatal("the call has succeeded")
+			}
+		}
+		if got := handshakes.Load(); got > 5 {
+			t.Errorf("%d handshakes in the time of 5 backoffs", got)
+		}
+		time.Sleep(time.Minute) // The abandoned calls end.
 	})
 }
 

@@ -1,5 +1,5 @@
 // Package transport connects the peers of one cluster over TCP: one listener carries
-// raft's streams and the calls of peerpb side by side. Read call.go for the
+// raft's streams and the calls of peerpb side by side. Read call.go and direct.go for the
 // way of a call, transport.go and guard.go for raft, handshake.go for how both begin.
 //
 // Every connection, whichever way it is used, begins with a handshake
