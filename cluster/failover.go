@@ -117,16 +117,23 @@ func (f *failover) probe(ctx context.Context, leader registry.NodeID) bool {
 	defer cancel()
 	timer.Go(func() {
 		defer cancel()
+		ticks := time.Tick(f.timeouts.failover.probeTick) // Sleeps would each end a little late, and that adds up.
 		for range probeTicks {
-			f.leader.sleep(ctx, f.timeouts.failover.probeTick)
+			select {
+			case <-ctx.Done():
+			case <-f.leader.current().ctx.Done():
+			case <-ticks:
+			}
 		}
 	})
-	for range probeAttempts {
+	for attempt := range probeAttempts {
+		if attempt > 0 {
+			f.leader.sleep(ctx, probeBackoff)
+		}
 		resp := &peerpb.ConfirmResponse{}
 		if f.net.Call(ctx, leader, &peerpb.ConfirmRequest{}, resp) == nil {
 			return !resp.NotLeader
 		}
-		f.leader.sleep(ctx, probeBackoff)
 	}
 	return false
 }
