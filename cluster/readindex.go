@@ -29,7 +29,11 @@ type readIndex struct {
 	guard    *lineageGuard
 	onFatal  func(error)
 	wake     chan struct{} // Tells run to execute the next round. It has a buffer of one.
-	fastest  majority      // Only the round in progress uses fastest.
+
+	// fastest is the majority that was the first to confirm a term when the leader last asked all voters. Only the round
+	// in progress uses these fields.
+	fastest      []registry.NodeID
+	fastestUntil time.Time
 
 	mu     sync.Mutex
 	next   *round
@@ -39,16 +43,9 @@ type readIndex struct {
 const (
 	// fastestLifetime is how long the leader keeps to the fastest voters before it asks all of them again.
 	fastestLifetime = time.Second
-	// minHedgeDelay is how long it waits for them beyond twice their usual time.
-	minHedgeDelay = 3 * time.Millisecond
+	// hedgeDelay is how long it waits for them before it asks all.
+	hedgeDelay = 4 * time.Millisecond
 )
-
-// majority is the voters that were the first to confirm a term when the leader asked all of them.
-type majority struct {
-	ids  []registry.NodeID
-	at   time.Time
-	took time.Duration
-}
 
 // round is one request for an index, shared by all readers that arrived before it began. A later
 // reader must not join it, because the index may miss writes that were acknowledged in between.
@@ -102,8 +99,9 @@ func (r *readIndex) run(ctx context.Context) {
 	}
 }
 
-// execute runs a round, and then leaves the next one to run if it has readers.
+// execute runs a round for which isBusy was set.
 func (r *readIndex) execute(ctx context.Context, current *round) {
+	defer r.scheduleNext() // A reader may recover from a panic.
 	start, role := time.Now(), "follower"
 	applied, _ := r.raft.state.Applied()
 	if leader := r.leader.current(); leader.id == r.self.id {
@@ -120,7 +118,10 @@ func (r *readIndex) execute(ctx context.Context, current *round) {
 	}
 	r.metrics.roundRan(role, current.readers, time.Since(start), current.err)
 	close(current.done)
+}
 
+// scheduleNext has run execute the next round, if that has readers.
+func (r *readIndex) scheduleNext() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.isBusy = r.next.readers > 0
@@ -226,21 +227,24 @@ func (r *readIndex) confirm(ctx context.Context, term uint64) error {
 	defer context.AfterFunc(r.leader.current().ctx, cancel)()
 	voters := r.raft.voters()
 	req := &peerpb.ConfirmRequest{Term: term, ClusterId: r.self.ClusterID()}
-	knowsFastest := time.Since(r.fastest.at) < fastestLifetime && isQuorum(voters, r.fastest.ids...)
+	knowsFastest := time.Now().Before(r.fastestUntil) && isQuorum(voters, r.fastest...)
 	if knowsFastest && r.askFastest(ctx, req) {
 		return nil
 	}
 	start := time.Now()
 	ids, err := r.askAll(ctx, voters, req)
-	r.fastest = majority{ids: ids, at: start, took: time.Since(start)}
+	if time.Since(start) > hedgeDelay/2 { // Beside so long a round trip, asking all costs little.
+		ids = nil
+	}
+	r.fastest, r.fastestUntil = ids, start.Add(fastestLifetime)
 	return err
 }
 
 // askFastest reports whether all voters of r.fastest have confirmed the term in time.
 func (r *readIndex) askFastest(ctx context.Context, req *peerpb.ConfirmRequest) bool {
-	ctx, cancel := context.WithTimeout(ctx, minHedgeDelay+2*r.fastest.took)
+	ctx, cancel := context.WithTimeout(ctx, hedgeDelay)
 	defer cancel()
-	others := without(r.fastest.ids, r.self.id)
+	others := without(r.fastest, r.self.id)
 	responses, waits := make([]peerpb.ConfirmResponse, len(others)), make([]func() error, len(others))
 	for i, id := range others {
 		waits[i] = r.net.StartCall(ctx, id, req, &responses[i])

@@ -17,7 +17,7 @@ type request struct {
 	query    url.Values
 	queryErr error // queryErr is set if a part of the query is malformed. query has the other parts.
 	response statusWriter
-	wasHeld  bool // wasHeld leaves the request out of the latency histogram.
+	wasHeld  bool        // wasHeld leaves the request out of the latency histogram.
 	caller   auth.Caller // caller is set by authorize.
 	// unknownTopic is true if a long poll or a watch returns empty lists in place of a 404.
 	unknownTopic bool

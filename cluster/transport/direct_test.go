@@ -48,10 +48,11 @@ func slowTerms() *handler {
 
 func TestDirectCallNeedsNoTimerAtThePeerAndNamesItsCaller(t *testing.T) {
 	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
-		known.open(t, nodeB, &handler{confirm: func(ctx context.Context, _ *peerpb.ConfirmRequest) *peerpb.ConfirmResponse {
+		confirm := func(ctx context.Context, _ *peerpb.ConfirmRequest) *peerpb.ConfirmResponse {
 			_, hasDeadline := ctx.Deadline()
 			return &peerpb.ConfirmResponse{Ok: !hasDeadline && transport.From(ctx) == nodeA}
-		}})
+		}
+		known.open(t, nodeB, &handler{confirm: confirm})
 		a, resp := known.open(t, nodeA, &handler{}), &peerpb.ConfirmResponse{}
 		openDirect(t, a)
 		if err := a.StartCall(within(t, soon), nodeB, &peerpb.ConfirmRequest{}, resp)(); err != nil || !resp.Ok {
