@@ -30,8 +30,8 @@ type readIndex struct {
 	onFatal  func(error)
 	wake     chan struct{} // Tells run to execute the next round. It has a buffer of one.
 
-	// fastest is the majority that was the first to confirm a term when the leader last asked all voters. Only the round
-	// in progress uses these fields.
+	// fastest is the majority that was the first to confirm a term when the leader last asked all voters. Only the
+	// round in progress uses these fields.
 	fastest      []registry.NodeID
 	fastestUntil time.Time
 
