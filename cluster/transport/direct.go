@@ -81,7 +81,9 @@ func (n *Network) acquireDirect(to registry.NodeID) *directConn {
 		return nil
 	}
 	// The backoff applies after a successful dial too, because an overloaded peer abandons many calls.
-	if calls.companion == nil || calls.companion.ended() && time.Since(calls.companion.since) >= redialBackoff {
+	previous := calls.companion
+	mayRedial := previous != nil && previous.ended() && time.Since(previous.since) >= redialBackoff
+	if previous == nil || mayRedial {
 		calls.companion = n.dialDirectLocked(calls.conn)
 	}
 	if !calls.companion.isOpen() || !calls.companion.direct.inUse.TryLock() {
