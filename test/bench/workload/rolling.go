@@ -75,14 +75,8 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	}
 	var c clients
 	defer c.close()
-	nsqds, err := c.start(ctx, load.Job{Fleet: fleet})
+	nsqds, err := c.startSettledFleet(ctx, fleet, t, t)
 	if err != nil {
-		return err
-	}
-	if _, err := verifyFleet(ctx, lookupServer(t), fleet); err != nil {
-		return err
-	}
-	if err := waitIdle(ctx, t); err != nil {
 		return err
 	}
 	termBefore, err := highestTerm(ctx, t)
@@ -134,6 +128,20 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	result.record(b.Run, s.name)
 	b.logf("%s", s.name)
 	return errors.Join(result.check(), verifyErr)
+}
+
+// startSettledFleet starts nsqds, checks that t lists them, and waits until the targets in idle have no work left.
+func (c *clients) startSettledFleet(
+	ctx context.Context, fleet *load.Fleet, t *target.Target, idle ...*target.Target,
+) (*load.Process, error) {
+	nsqds, err := c.start(ctx, load.Job{Fleet: fleet})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := verifyFleet(ctx, lookupServer(t), fleet); err != nil {
+		return nil, err
+	}
+	return nsqds, waitIdle(ctx, idle...)
 }
 
 // scheduleRestart returns a rolling restart that leaves the consumers time to start.

@@ -41,14 +41,8 @@ func (b *Bench) sampleRollingCost(ctx context.Context, t *target.Target, all []*
 	}
 	var c clients
 	defer c.close()
-	nsqds, err := c.start(ctx, load.Job{Fleet: fleet})
+	nsqds, err := c.startSettledFleet(ctx, fleet, t, all...)
 	if err != nil {
-		return err
-	}
-	if _, err := verifyFleet(ctx, lookupServer(t), fleet); err != nil {
-		return err
-	}
-	if err := waitIdle(ctx, all...); err != nil {
 		return err
 	}
 	restart := b.scheduleRestart()
