@@ -214,47 +214,47 @@ func redialAtNewAddress(t *testing.T) {
 }
 
 func TestCallEndsWithItsContext(t *testing.T) {
-	t.Parallel()
-	told := make(chan time.Duration, 1)
-	a, _ := pair(t, &handler{
-		forward: func(ctx context.Context, _ *peerpb.ForwardRequest) *peerpb.ForwardResponse {
-			deadline, _ := ctx.Deadline()
-			told <- time.Until(deadline)
-			<-ctx.Done()
-			return &peerpb.ForwardResponse{}
-		},
-	})
-	const short = 300 * time.Millisecond
-	begin := time.Now()
-	// Whether the answer or the deadline comes first is open.
-	if _, err := forward(within(t, short), a, "b-00000002", "x"); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatal(err)
-	}
-	if took := time.Since(begin); took < short || took > soon/2 {
-		t.Fatalf("returned after %v", took)
-	}
-	if d := <-told; d > short {
-		t.Fatalf("the handler was given %v", d)
-	}
+	inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+		told := make(chan time.Duration, 1)
+		known.open(t, nodeB, &handler{
+			forward: func(ctx context.Context, _ *peerpb.ForwardRequest) *peerpb.ForwardResponse {
+				deadline, _ := ctx.Deadline()
+				told <- time.Until(deadline)
+				<-ctx.Done()
+				return &peerpb.ForwardResponse{}
+			},
+		})
+		a := known.open(t, nodeA, &handler{})
+		const short = 300 * time.Millisecond
+		begin := time.Now()
+		// Whether the answer or the deadline comes first is open.
+		if _, err := forward(within(t, short), a, nodeB, "x"); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		expectElapsed(t, begin, short, "the call has returned")
+		if d := testutil.Receive(t, told, "the first call"); d > short {
+			t.Fatalf("the handler was given %v", d)
+		}
 
-	ctx, cancel := context.WithCancel(t.Context())
-	result := make(chan error, 1)
-	go func() {
-		_, err := forward(ctx, a, "b-00000002", "x")
-		result <- err
-	}()
-	<-told
-	cancel()
-	if err := <-result; !errors.Is(err, context.Canceled) || !errors.Is(err, transport.ErrUnknownOutcome) {
-		t.Fatalf("got %v", err)
-	}
-	if _, err := forward(ctx, a, "b-00000002", "x"); !errors.Is(err, transport.ErrUnreachable) {
-		t.Fatalf("nothing was sent, but got %v", err)
-	}
-	// The connection outlives a call that was given up.
-	if _, err := call[peerpb.ConfirmResponse](within(t, soon), a, "b-00000002", &peerpb.ConfirmRequest{}); err != nil {
-		t.Fatal(err)
-	}
+		ctx, cancel := context.WithCancel(t.Context())
+		result := make(chan error, 1)
+		go func() {
+			_, err := forward(ctx, a, nodeB, "x")
+			result <- err
+		}()
+		testutil.Receive(t, told, "the second call")
+		cancel()
+		if err := <-result; !errors.Is(err, context.Canceled) || !errors.Is(err, transport.ErrUnknownOutcome) {
+			t.Fatalf("got %v", err)
+		}
+		if _, err := forward(ctx, a, nodeB, "x"); !errors.Is(err, transport.ErrUnreachable) {
+			t.Fatalf("nothing was sent, but got %v", err)
+		}
+		// The connection outlives a call that was given up.
+		if _, err := call[peerpb.ConfirmResponse](within(t, soon), a, nodeB, &peerpb.ConfirmRequest{}); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // A peer that a signal has stopped keeps its connections open, and responds to nothing.

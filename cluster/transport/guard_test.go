@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -25,10 +27,14 @@ type guarded struct {
 
 func guard(t *testing.T, change func(*transport.Config)) *guarded {
 	t.Helper()
-	known := newAddresses()
+	return newAddresses().guard(t, change)
+}
+
+func (a *addresses) guard(t *testing.T, change func(*transport.Config)) *guarded {
+	t.Helper()
 	g := &guarded{reached: make(chan raft.RPC, 10)}
-	g.b = known.open(t, "b-00000002", &handler{}, change)
-	g.a = known.open(t, "a-00000001", &handler{})
+	g.b = a.open(t, "b-00000002", &handler{}, change)
+	g.a = a.open(t, "a-00000001", &handler{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -159,37 +165,34 @@ func TestSnapshotOvertakenOnItsWay(t *testing.T) {
 // waits for ever.
 func TestSnapshotThatStops(t *testing.T) {
 	t.Parallel()
+	const index, raftTimeout = 60, 5 * time.Second
 	for name, applied := range map[string]uint64{"installed": 1, "late": 100} {
 		t.Run(name, func(t *testing.T) {
-			g := guard(t, func(c *transport.Config) {
-				c.RaftTimeout = 200 * time.Millisecond
-				c.Applied = func() uint64 { return applied }
-			})
-			never, end := io.Pipe()
-			sent := make(chan error, 1)
-			go func() {
-				_, err := g.install(60, 1<<20, never)
-				sent <- err
-			}()
-			begin := time.Now()
-			if applied < 60 {
-				rpc := <-g.reached
-				if _, err := io.ReadAll(rpc.Reader); err == nil {
-					t.Error("no error")
+			inBubble(t, func(t *testing.T, known *addresses, _ *memnet.Network) {
+				g := known.guard(t, func(c *transport.Config) { c.Applied = func() uint64 { return applied } })
+				never, end := io.Pipe()
+				var sender sync.WaitGroup
+				defer sender.Wait()
+				defer end.Close()
+				sender.Go(func() { _, _ = g.install(index, 1<<20, never) })
+				time.Sleep(raftTimeout / 2)
+				if open := g.b.Connections(); len(open) != 1 {
+					t.Fatalf("%d connections are open before the timeout, want 1", len(open))
 				}
-				rpc.Respond(nil, errors.New("short"))
-			}
-			testutil.Eventually(t, func() error {
+				if applied < index {
+					rpc := testutil.Receive(t, g.reached, "the snapshot")
+					begin := time.Now()
+					if _, err := io.ReadAll(rpc.Reader); err == nil {
+						t.Error("no error")
+					}
+					expectElapsed(t, begin, raftTimeout, "the read has failed")
+					rpc.Respond(nil, errors.New("short"))
+				}
+				time.Sleep(raftTimeout)
 				if open := g.b.Connections(); len(open) != 0 {
-					return fmt.Errorf("%d connections are open", len(open))
+					t.Errorf("%d connections are open after the timeout", len(open))
 				}
-				return nil
 			})
-			if took := time.Since(begin); took > soon/2 {
-				t.Errorf("took %v", took)
-			}
-			_ = end.Close()
-			<-sent
 		})
 	}
 }
