@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -78,7 +77,7 @@ func (s *sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	if msg == "failed to install snapshot" && slices.Contains(args, any("peer")) {
 		to = slog.LevelDebug
 	}
-	if slices.ContainsFunc(args, isClosing) {
+	if slices.ContainsFunc(args, isRoutineError) {
 		to = slog.LevelDebug
 	}
 	if to > slog.LevelDebug {
@@ -106,8 +105,14 @@ func withServerIDs(args []any) []any {
 	return args
 }
 
-// isClosing reports whether a log attribute is the error of a connection that was closed locally.
-func isClosing(value any) bool {
+// routineErrors need no attention. The first belongs to a connection that was closed locally. The second is what a leader
+// gets that has missed an election. If it comes from a lost history instead, the status reports that.
+var routineErrors = []error{net.ErrClosed, errLacksCommit}
+
+// isRoutineError reports whether a log attribute is one of routineErrors. An error from another peer arrives as text.
+func isRoutineError(value any) bool {
 	err, ok := value.(error)
-	return ok && (errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), net.ErrClosed.Error()))
+	return ok && slices.ContainsFunc(routineErrors, func(known error) bool {
+		return strings.Contains(err.Error(), known.Error())
+	})
 }
