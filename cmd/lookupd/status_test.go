@@ -37,6 +37,10 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 		authority.Issue(t, secretstest.Host("localhost"), secretstest.Valid(-24*time.Hour, time.Hour)))
 	renewed := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("other")))
 	key := "-gossip-key-file=" + secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey())
+	rotating := secretstest.Write(t, t.TempDir(), authority.Issue(t),
+		secretstest.PEM(authority, secretstest.NewAuthority(t)))
+	twoKeys := "-gossip-key-file=" +
+		secretstest.WriteGossipKeys(t, t.TempDir(), secretstest.GossipKey(), secretstest.GossipKey())
 	for name, test := range map[string]struct {
 		flags            []string
 		rule, what       string
@@ -54,6 +58,17 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 			[]string{"-peer-address=0.0.0.0:0", "-insecure"},
 			"security",
 			"solo has no mutual TLS on the peer port and no gossip key", api.LevelWarn, false,
+		},
+		"one CA and one gossip key": {
+			append(certificates, key), "security", "the ports between peers are protected", api.LevelOK, false,
+		},
+		"an old gossip key": {[]string{twoKeys}, "security", "solo accepts 2 gossip keys", api.LevelOK, true},
+		"an old CA and an old gossip key": {
+			[]string{
+				"-peer-tls-cert=" + rotating.Certificate, "-peer-tls-key=" + rotating.Key,
+				"-peer-tls-root-ca-file=" + rotating.Authorities, twoKeys,
+			},
+			"security", "solo accepts 2 CAs and 2 gossip keys", api.LevelOK, true,
 		},
 		"a certificate about to end": {
 			append(certificates, key), "certificates",

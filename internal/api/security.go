@@ -6,6 +6,10 @@ type Security struct {
 	Exposed   bool `json:"exposed"`
 	PeerTLS   bool `json:"peer_tls"`   // True if the peer port uses mutual TLS.
 	GossipKey bool `json:"gossip_key"` // True if gossip is encrypted.
+	// Number of gossip keys that the peer accepts. Absent if it has none, or does not report it.
+	GossipKeys int `json:"gossip_keys,omitempty"`
+	// The same for the CA certificates with which it verifies other peers.
+	PeerCAs int `json:"peer_cas,omitempty"`
 	// Expiry of the peer certificate in Unix seconds, or 0 if there is none.
 	CertificateEnds int64 `json:"certificate_ends"`
 	// Expiry of the HTTPS certificate in Unix seconds, or 0 if there is none.

@@ -142,7 +142,7 @@ func redactPeer(p api.PeerStatus) api.PeerStatus {
 func redactSecurity(s api.Security) *api.Security {
 	redactError := func(e api.FileError) api.FileError { return api.FileError{Setting: e.Setting, Error: e.Error} }
 	public := &api.Security{
-		Exposed: s.Exposed, PeerTLS: s.PeerTLS, GossipKey: s.GossipKey,
+		Exposed: s.Exposed, PeerTLS: s.PeerTLS, GossipKey: s.GossipKey, GossipKeys: s.GossipKeys, PeerCAs: s.PeerCAs,
 		CertificateEnds: s.CertificateEnds, CertificateLifetimeMS: s.CertificateLifetimeMS,
 		HTTPCertificateEnds: s.HTTPCertificateEnds, HTTPCertificateLifetimeMS: s.HTTPCertificateLifetimeMS,
 		Certificates: redactEach(s.Certificates, func(c api.Certificate) api.Certificate {

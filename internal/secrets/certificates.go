@@ -31,6 +31,7 @@ type Certificates struct {
 	own         tls.Certificate
 	name        Name
 	authorities *x509.CertPool
+	caCount     int
 	purpose     purpose
 	// expiring is the certificate that ends the validity of own: own itself, or one of its CAs.
 	expiring, doubtfulCA *x509.Certificate
@@ -78,8 +79,13 @@ func (f Files) Load(now time.Time) (*Certificates, error) {
 	}
 	c := &Certificates{own: own, content: sha256.Sum256(bytes.Join([][]byte{content, ca}, []byte{0}))}
 	c.purpose = purpose{"the certificate of this peer", "others"}
-	if c.authorities, err = parseAuthorities(ca); err != nil {
+	authorities, err := parseAuthorities(ca)
+	if err != nil {
 		return nil, fileError{fmt.Errorf("%s: %w", f.Authorities, err), f.Authorities}
+	}
+	c.authorities, c.caCount = x509.NewCertPool(), len(authorities)
+	for _, authority := range authorities {
+		c.authorities.AddCert(authority)
 	}
 	err = c.examine(now)
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok { // Either file may be the wrong one.
@@ -132,8 +138,7 @@ func loadPair(certificate, key string) (pair tls.Certificate, content []byte, er
 	return pair, bytes.Join([][]byte{public, secret}, []byte{0}), nil
 }
 
-func parseAuthorities(text []byte) (*x509.CertPool, error) {
-	pool, found := x509.NewCertPool(), false
+func parseAuthorities(text []byte) (authorities []*x509.Certificate, err error) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			return nil, fmt.Errorf("contains a %s, but may contain only certificates", block.Type)
@@ -145,13 +150,12 @@ func parseAuthorities(text []byte) (*x509.CertPool, error) {
 		if !certificate.IsCA {
 			return nil, fmt.Errorf("%q is not a CA certificate", certificate.Subject)
 		}
-		pool.AddCert(certificate)
-		found = true
+		authorities = append(authorities, certificate)
 	}
-	if !found {
+	if len(authorities) == 0 {
 		return nil, errors.New("contains no PEM certificate")
 	}
-	return pool, nil
+	return authorities, nil
 }
 
 // examine fills in what the own certificate says.
@@ -238,6 +242,9 @@ func (c *Certificates) Own() tls.Certificate { return c.own }
 
 // Name returns whose the own certificate is.
 func (c *Certificates) Name() Name { return c.name }
+
+// CACount returns the number of CA certificates with which other peers are verified.
+func (c *Certificates) CACount() int { return c.caCount }
 
 // Same reports whether both were loaded from the same bytes, and no CA has become doubtful in between.
 func (c *Certificates) Same(other *Certificates) bool {
