@@ -18,8 +18,7 @@ func newSetLookupds(e *env) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 It removes their other addresses, except those of nsqlookupds, which 'lookupctl migrate cutover' removes. It keeps
 an nsqlookupd that responds to this host, or that ` + defaultPlanFile + ` in the current directory lists.
-After the cutover, or with a file of 0.5.4 or earlier, it removes listed addresses that refuse connections if a peer
-has one of the file's addresses and no nsqlookupd responds at any other.`
+Once a migration is over and the peers have taken over its ports, that file no longer keeps a closed port.`
 	return cmd
 }
 
