@@ -4,62 +4,44 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/fsm"
 )
 
-// documentedFormats returns the cluster format that the table in docs/upgrade.md gives to each release. It fails the
-// test unless the table promises a rollback at any time for exactly those with the newest format.
-func documentedFormats(t *testing.T) map[string]string {
+// recordedStatus returns the version and the cluster format in the status that was recorded beside a file.
+func recordedStatus(t *testing.T, path string) (version, format string) {
 	t.Helper()
-	row := regexp.MustCompile(`(?m)^\| (.*) \| (\d+) \| (.*) \|$`)
-	release := regexp.MustCompile(`\d+\.\d+\.\d+(\+\w+)?`)
-	formats := map[string]string{}
-	for _, cells := range row.FindAllStringSubmatch(string(mustRead(t, "../../docs/upgrade.md")), -1) {
-		releases, format, rollback := cells[1], cells[2], cells[3]
-		isNewest, isPromised := format == strconv.Itoa(fsm.NewestFormat), rollback == "at any time"
-		if isNewest != isPromised {
-			t.Errorf("docs/upgrade.md wrongly says that you can roll back to %s %q", releases, rollback)
-		}
-		for _, name := range release.FindAllString(releases, -1) {
-			formats[name] = format
-		}
+	status := regexp.MustCompile(`(?m)^/v1/status .*?"version":"([\d.]+).*?"format":(\d+)`)
+	match := status.FindStringSubmatch(string(mustRead(t, filepath.Join(filepath.Dir(path), "answers.txt"))))
+	if match == nil {
+		t.Fatal("the recording has no status")
 	}
-	return formats
+	return match[1], match[2]
 }
 
-// Operators learn from the table in docs/upgrade.md whether an upgrade has a way back.
-func TestManualHasTheFormatOfEachRelease(t *testing.T) {
-	documented := documentedFormats(t)
-	check := func(t *testing.T, release, format string) {
-		t.Helper()
-		if documented[release] != format {
-			t.Errorf("docs/upgrade.md gives %s the format %q, want %s", release, documented[release], format)
-		}
-	}
-
-	// The first section of the changelog has the version of the checkout.
-	heading := regexp.MustCompile(`(?m)^## (\S+)`).FindSubmatch(mustRead(t, "../../CHANGELOG.md"))
-	if heading == nil {
-		t.Fatal("CHANGELOG.md has no section")
-	}
-	check(t, string(heading[1]), strconv.Itoa(fsm.NewestFormat))
-
-	status := regexp.MustCompile(`(?m)^/v1/status .*?"version":"([\d.]+).*?"format":(\d+)`)
+func TestFormatOfEachReleaseIsDocumented(t *testing.T) {
+	page := mustRead(t, "../../docs/dev/formats.md")
 	eachRelease(t, "secrets.tgz", func(t *testing.T, path string) { // Builds before 0.1.0 have no such file.
-		dir := filepath.Dir(path)
-		match := status.FindStringSubmatch(string(mustRead(t, filepath.Join(dir, "answers.txt"))))
-		if match == nil {
-			t.Fatal("the recording has no status")
+		_, format := recordedStatus(t, path)
+		commit := filepath.Base(filepath.Dir(path))
+		row := regexp.MustCompile("(?m)^\\| [^|]*`" + commit + "`[^|]* \\| " + format + " \\| ")
+		if !row.Match(page) {
+			t.Errorf("docs/dev/formats.md has no row with the commit %s and the format %s", commit, format)
 		}
-		release, format, commit := match[1], match[2], filepath.Base(dir)
-		if commit == "f508f60" { // This is the first recording of format 3, but no release.
-			return
+	})
+}
+
+// Operators learn from docs/upgrade.md whether the upgrade from the latest release has a way back.
+func TestManualPromisesARollbackOnlyIfTheFormatStays(t *testing.T) {
+	page := string(mustRead(t, "../../docs/upgrade.md"))
+	eachRelease(t, "commands.txt", func(t *testing.T, path string) { // Only the latest release has this file.
+		version, format := recordedStatus(t, path)
+		isPromised := strings.Contains(page, "You can go back to "+version+" during the upgrade or after it")
+		if isKept := format == strconv.Itoa(fsm.NewestFormat); isPromised != isKept {
+			t.Errorf("docs/upgrade.md promises a rollback to %s: %t, but the format stays: %t",
+				version, isPromised, isKept)
 		}
-		if release == "0.1.0" { // Several builds have this number.
-			release += "+" + commit
-		}
-		check(t, release, format)
 	})
 }
