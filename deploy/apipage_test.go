@@ -3,6 +3,7 @@ package deploy_test
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -38,7 +39,8 @@ func TestAPIPage(t *testing.T) {
 			if r.Operation.Security != nil {
 				access = slices.Collect(maps.Keys((*r.Operation.Security)[0]))[0]
 			}
-			if r.Operation.Deprecated || tag.Name == internalTag {
+			isAlias := r.Operation.Deprecated || r.Method == http.MethodOptions
+			if isAlias || tag.Name == internalTag {
 				index += fmt.Sprintf("| `%s` | %s | %s |\n", name, access, r.Operation.Summary)
 				continue
 			}

@@ -40,7 +40,7 @@ var notRun = map[string]map[string]string{
 	},
 	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "offline.sh": "needs Kubernetes", "helm": "needs Helm"},
 	"docs/upgrade.md":    {"apt install": "needs a package and systemd", "dpkg -i": "needs a package and systemd"},
-	"docs/security.md":   {"nft -f": "changes a firewall", "-g lookupd": "needs the group that a package creates"},
+	"docs/security.md":   {"-g lookupd": "needs the group that a package creates"},
 	"docs/backup.md":     {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 	"docs/production.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 }
@@ -63,7 +63,7 @@ func examplesOf(t *testing.T, path string) (all []example) {
 }
 
 // hosts are the names that the documents use.
-const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd admin1
+const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd
 127.0.0.2 host2 lookup2
 127.0.0.3 host3 lookup3
 127.0.0.4 host4

@@ -131,7 +131,6 @@ func TestMigrateOutput(t *testing.T) {
 			Name: "nsqd1", Host: "nsqd1", Ports: supervisor.NSQPorts{TCP: 4150, HTTP: 4151},
 			Lookupds: []string{"old1:4160", "old2:4160"},
 		})
-		w.startNSQAdminAt4171("old1:4161", "old2:4161")
 		must(t, w.run(example{commands: `curl -X POST 'http://nsqd1:4151/topic/create?topic=orders'
 curl -X POST 'http://nsqd1:4151/channel/create?topic=orders&channel=billing'`}))
 		w.awaitLookup("old1", "nsqd1", "billing")
@@ -276,7 +275,8 @@ func TestMigrate(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			words := strings.NewReplacer("old1:4161", http1, "old2:4161", http2, "admin1:4171", strings.TrimPrefix(admin, "http://"),
+			words := strings.NewReplacer("old1:4161", http1, "old2:4161", http2,
+				"migrate plan", "migrate plan --nsqadmin "+strings.TrimPrefix(admin, "http://"),
 				"host1:4161", c.Peers[0].HTTPAddress(), "host2:4161", c.Peers[1].HTTPAddress(),
 				"host3:4161", c.Peers[2].HTTPAddress())
 			var blocks []string
