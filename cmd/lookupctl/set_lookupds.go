@@ -18,7 +18,8 @@ func newSetLookupds(e *env) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 It removes their other addresses, except those of nsqlookupds, which 'lookupctl migrate cutover' removes. It keeps
 an nsqlookupd that responds to this host, or that ` + defaultPlanFile + ` in the current directory lists.
-Once a migration is over and the peers have taken over its ports, that file no longer keeps a closed port.`
+That file stops protecting closed ports once the migration is evidently over, as when you have stopped the
+nsqlookupds and moved a peer to the port of one.`
 	return cmd
 }
 
