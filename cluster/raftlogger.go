@@ -105,8 +105,8 @@ func withServerIDs(args []any) []any {
 	return args
 }
 
-// routineErrors need no attention. The first belongs to a connection that was closed locally. The second is what a leader
-// gets that has missed an election. If it comes from a lost history instead, the status reports that.
+// routineErrors need no attention. The first belongs to a connection that was closed locally. A leader gets the second
+// if it has missed an election. If the cause is a lost history instead, the status reports that.
 var routineErrors = []error{net.ErrClosed, errLacksCommit}
 
 // isRoutineError reports whether a log attribute is one of routineErrors. An error from another peer arrives as text.

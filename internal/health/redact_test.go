@@ -113,8 +113,7 @@ func TestPublicFieldsOfTheStatus(t *testing.T) {
 		"peers.limits":     "of used most",
 		"peers.log_writes": "count mean_ms",
 		"peers.security": `exposed peer_tls gossip_key certificate_ends http_certificate_ends certificate_lifetime_ms
-			gossip_keys peer_cas
-			http_certificate_lifetime_ms`,
+			http_certificate_lifetime_ms gossip_keys peer_cas`,
 		"peers.security.certificates":     "setting ends lifetime_ms expiring_ca doubtful_ca missing_host",
 		"peers.security.file_errors":      "setting error",
 		"peers.security.superseded_files": "setting error",
