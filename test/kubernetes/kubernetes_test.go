@@ -289,6 +289,9 @@ func TestUpgrade(t *testing.T) {
 	o.run(t, "kubectl -n nsq wait --timeout=2m --for=jsonpath={.status.availableReplicas}=3 statefulset/lookupd")
 	for _, command := range []string{helmUpgrade + "--reuse-values --set image.tag=", "helm rollback -n nsq lookupd"} {
 		o.run(t, command)
+		// docs/upgrade.md allows two minutes for each pod. Kubernetes can wait for twice minReadySeconds, and in the
+		// rollback each pod also has the preStop hook of this chart.
+		o.run(t, "kubectl -n nsq rollout status statefulset/lookupd --timeout=6m")
 		o.awaitHealthy(t, 3)
 		tr.verify(t, rolloutRoutes...)
 	}
