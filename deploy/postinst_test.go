@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -19,9 +20,16 @@ import (
 // that address by itself depends on the paths of the package, so package/test.sh tests it.
 func runPostinst(t *testing.T, address string) (string, error) {
 	t.Helper()
+	return runPostinstWith(t, address, true)
+}
+
+// runPostinstWith also chooses whether systemd reports the service as running.
+func runPostinstWith(t *testing.T, address string, isActive bool) (string, error) {
+	t.Helper()
 	// The script must not change this machine.
 	script := strings.NewReplacer("systemd-sysusers", "true",
-		"systemctl daemon-reload", "true", "systemctl is-", "true ").Replace(read(t, "package/postinst"))
+		"systemctl daemon-reload", "true", "systemctl is-enabled", "true",
+		"systemctl is-active", strconv.FormatBool(isActive)).Replace(read(t, "package/postinst"))
 	return run(t, "", "env", "PATH="+bin+":"+os.Getenv("PATH"), "LOOKUPD_ADDR="+address,
 		"sh", "-c", script, "-", "configure")
 }
@@ -73,6 +81,18 @@ func TestPostinstPromisesNothingIfNoPeerResponds(t *testing.T) {
 	t.Parallel()
 	out, err := runPostinst(t, testutil.FreeAddress(t))
 	if err != nil || !strings.HasPrefix(out, "lookupd: cannot tell whether a restart is safe (lookupctl: ") {
+		t.Errorf("the script prints %q (%v)", out, err)
+	}
+}
+
+func TestPostinstDoesNotJudgeAStoppedServiceByAnotherPeer(t *testing.T) {
+	t.Parallel()
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(testutil.HealthyStatus())
+	}))
+	defer other.Close()
+	out, err := runPostinstWith(t, other.Listener.Addr().String(), false)
+	if err != nil || !strings.HasPrefix(out, "lookupd: cannot tell whether a restart is safe (the service is not") {
 		t.Errorf("the script prints %q (%v)", out, err)
 	}
 }
