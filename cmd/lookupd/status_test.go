@@ -37,7 +37,8 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 		authority.Issue(t, secretstest.Host("localhost"), secretstest.Valid(-24*time.Hour, time.Hour)))
 	renewed := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("other")))
 	key := "-gossip-key-file=" + secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey())
-	rotating := secretstest.Write(t, t.TempDir(), authority.Issue(t),
+	// This certificate ends well before its CA, so it counts as short-lived and is not due for renewal.
+	rotating := secretstest.Write(t, t.TempDir(), authority.Issue(t, secretstest.Valid(-time.Minute, 30*time.Minute)),
 		secretstest.PEM(authority, secretstest.NewAuthority(t)))
 	twoKeys := "-gossip-key-file=" +
 		secretstest.WriteGossipKeys(t, t.TempDir(), secretstest.GossipKey(), secretstest.GossipKey())
