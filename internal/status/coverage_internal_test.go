@@ -66,6 +66,50 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 	}
 }
 
+func TestFirewalledFleetIsRetriedInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fleet = 4 * maxRetriesPerPoll
+		state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = state.Close() })
+		err = state.Update(func(c *store.Change) error {
+			session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
+			c.Entry(1, 1, session.Node, 0)
+			for i := range fleet {
+				host := fmt.Sprint("192.0.2.", i)
+				c.OpenSession(session, registry.ProducerInfo{
+					BroadcastAddress: host, RemoteAddress: host + ":5000", TCPPort: 1, HTTPPort: 2,
+				})
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		firewall := errors.New("connection refused")
+		coverage := &repairCoverage{
+			view:         state.View,
+			serving:      func() error { return nil },
+			isStrict:     true,
+			verification: func(registry.ProducerID) (bool, error) { return false, nil },
+			locate: func(context.Context, nsqapi.Query) (nsqapi.Target, error) {
+				return nsqapi.Target{}, firewall
+			},
+		}
+		// The first attempts are not spread, and each later poll finds its share of the nsqds reachable.
+		for poll := range 5 {
+			coverage.poll(t.Context())
+			firewall = nil
+			if got, want := coverage.report().coverage.Unreachable, fleet-poll*maxRetriesPerPoll; got != want {
+				t.Errorf("after poll %d, %d nsqds are unreachable, want %d", poll, got, want)
+			}
+			time.Sleep(coverageInterval)
+		}
+	})
+}
+
 func TestFirewallThatClosesLaterIsFoundAtAFixedCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
