@@ -66,28 +66,34 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 	}
 }
 
+func stateWithNSQDs(t *testing.T, fleet int) *store.State {
+	t.Helper()
+	state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = state.Close() })
+	err = state.Update(func(c *store.Change) error {
+		session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
+		c.Entry(1, 1, session.Node, 0)
+		for i := range fleet {
+			host := fmt.Sprint("192.0.2.", i)
+			c.OpenSession(session, registry.ProducerInfo{
+				BroadcastAddress: host, RemoteAddress: host + ":5000", TCPPort: 1, HTTPPort: 2,
+			})
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return state
+}
+
 func TestFirewalledFleetIsRetriedInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fleet = 4 * maxRetriesPerPoll
-		state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = state.Close() })
-		err = state.Update(func(c *store.Change) error {
-			session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
-			c.Entry(1, 1, session.Node, 0)
-			for i := range fleet {
-				host := fmt.Sprint("192.0.2.", i)
-				c.OpenSession(session, registry.ProducerInfo{
-					BroadcastAddress: host, RemoteAddress: host + ":5000", TCPPort: 1, HTTPPort: 2,
-				})
-			}
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		state := stateWithNSQDs(t, fleet)
 		firewall := errors.New("connection refused")
 		coverage := &repairCoverage{
 			view:         state.View,
@@ -112,25 +118,7 @@ func TestFirewalledFleetIsRetriedInTurn(t *testing.T) {
 
 func TestFirewallThatClosesLaterIsFoundAtAFixedCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = state.Close() })
-		err = state.Update(func(c *store.Change) error {
-			session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
-			c.Entry(1, 1, session.Node, 0)
-			for i := range 200 {
-				host := fmt.Sprint("192.0.2.", i)
-				c.OpenSession(session, registry.ProducerInfo{
-					BroadcastAddress: host, RemoteAddress: host + ":5000", TCPPort: 1, HTTPPort: 2,
-				})
-			}
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		state := stateWithNSQDs(t, 200)
 		var attempts atomic.Int64
 		var firewall error
 		coverage := &repairCoverage{
